@@ -54,13 +54,13 @@ kernels: ## recompile the GPU kernels and the bridge after a change to internal/
 		&& bash internal/model/engines/cuda/kernels/build.sh "$$dir/bin/python" && bash internal/model/engines/cuda/driver/bridge/build.sh "$$dir/bin/python"
 
 cuda-check: ## run the tests, sanitizer, benchmarks and a Keras job on this machine's NVIDIA GPU, and write cuda-check.json
-	go run ./internal/model/engines/cuda/check
+	go run ./internal/dev/cudacheck
 
 cuda-check-bundle: ## dist/cuda-check: cuda-check as a folder for a machine that has a GPU but no Go; start it with run.sh
 	rm -rf $(DIST)/cuda-check && mkdir -p $(DIST)/cuda-check
-	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/check ./internal/model/engines/cuda/check
+	CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/check ./internal/dev/cudacheck
 	CGO_ENABLED=0 go test -c -trimpath -ldflags '-s -w' -o $(DIST)/cuda-check/cuda.test ./internal/model/engines/cuda
-	cp internal/model/engines/cuda/check/run.sh $(DIST)/cuda-check/
+	cp internal/dev/cudacheck/run.sh $(DIST)/cuda-check/
 	@du -sh $(DIST)/cuda-check
 
 test: ## all tests, or those of PKG=./ps
@@ -83,7 +83,7 @@ list-full:
 full-go: ## all Go tests at full size, with new seeds and with timing checks
 	TIDEMILL_TEST_LONG=1 go test -count=1 -p 1 -timeout 2h $(PKG)
 
-ROLES := ./worker/... ./ps/... ./trainer/... ./judge/... ./serving/... ./pipe/... ./jobs/... ./internal/node/...
+ROLES := ./worker/... ./ps/... ./trainer/... ./serving/... ./internal/node/...
 
 full-cores: ## the default tests of the roles with GOMAXPROCS=1 and 32
 	for n in 1 32; do GOGC=400 go test -count=1 -vet=off -exec "env GOMAXPROCS=$$n" $(ROLES); done

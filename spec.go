@@ -258,3 +258,7 @@ type TimeSpec struct {
 	// Instants is true if Zone is set and Column holds no dates or local times, so that each day has 24 hours. The rows decide it.
 	Instants bool `json:"instants,omitempty" yaml:"-"`
 }
+
+// HasLabel reports whether the job predicts a label. Otherwise its Label has no column. It then has Anomalies and
+// the type Regression, because a score is a number, or Recommend and the type Binary, because it predicts a probability.
+func (s *Spec) HasLabel() bool { return s.Anomalies == nil && s.Recommend == nil }

@@ -35,7 +35,3 @@ func (h HalfLife) String() string {
 	}
 	return Span{Time: h.Time}.String()
 }
-
-// HasLabel reports whether the job predicts a label. Otherwise its Label has no column. It then has Anomalies and
-// the type Regression, because a score is a number, or Recommend and the type Binary, because it predicts a probability.
-func (s *Spec) HasLabel() bool { return s.Anomalies == nil && s.Recommend == nil }

@@ -408,7 +408,7 @@ const (
 	ProveHarm     = "harm" // ProveHarm publishes a version after MinExamples rows, unless it is proven worse.
 )
 
-// GateSpec configures the tests that a candidate must pass (judge/gate).
+// GateSpec configures the tests that a candidate must pass (trainer/judge/gate).
 type GateSpec struct {
 	// `off` publishes every version, for tests. Default: `on`
 	Mode string `json:"mode,omitempty" yaml:"mode"`

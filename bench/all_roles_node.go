@@ -17,8 +17,8 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/produce"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // servedModel is the name of the model that a allRolesNode trains.

@@ -21,8 +21,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/system/ram"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // IdleConfig configures Idle. Dir is required.
@@ -241,7 +241,7 @@ func (cfg *IdleConfig) submitAndTrainJobs(ctx context.Context, n *launch.InProce
 }
 
 // awaitRowsInSnapshot waits until a snapshot of the job has at least the given number of rows.
-func awaitRowsInSnapshot(ctx context.Context, t *jobs.Service, job string, rows int64) error {
+func awaitRowsInSnapshot(ctx context.Context, t *control.Service, job string, rows int64) error {
 	for {
 		st, err := t.Status(ctx, job)
 		if err != nil {

@@ -17,14 +17,14 @@ import (
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // fleetJob is a job in which a fleet makes one pass over a topic of clicks.
 type fleetJob struct {
 	fleet  *fleet
 	rows   int64 // number of rows in the topic
-	leader *api.Client
+	leader *control.Client
 	close  func()    // closes the connection to the leader
 	begin  time.Time // when the job was submitted
 }
@@ -51,7 +51,7 @@ func (f *fleet) connectToLeader(rows int64) (*fleetJob, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fleetJob{fleet: f, rows: rows, leader: api.NewClient(conn, ""), close: func() { _ = conn.Close() }}, nil
+	return &fleetJob{fleet: f, rows: rows, leader: control.NewClient(conn, ""), close: func() { _ = conn.Close() }}, nil
 }
 
 // openTopic opens the fleet's topic, and creates it if necessary. The caller must call the returned function to close

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )

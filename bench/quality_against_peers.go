@@ -23,8 +23,8 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/tableload"
 	"github.com/tidemill/tidemill/internal/dev/peerenv"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // QualityConfig configures Quality. Binary, Dir and Venv are required.
@@ -367,7 +367,7 @@ func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, 
 		}
 	}()
 	status, err := exec.CommandContext(ctx, cfg.Binary, "job", l.summary.Model, "--json", "--data-dir", l.dir).Output()
-	var trained struct{ Progress progress.Report }
+	var trained struct{ Progress jobs.Report }
 	if err == nil {
 		err = json.Unmarshal(status, &trained)
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/zone"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Limits on the samples that the leading trainer reads from a topic to check its rows for anomalies.
@@ -64,11 +64,11 @@ func (r *jobRunner) monitorNewRows(ctx context.Context) {
 			continue
 		}
 		seen, wait = next, max(sampleEvery, sampleShare*time.Since(began))
-		var found []wire.Notice
+		var found []jobs.Notice
 		for _, f := range now.Findings(past) {
-			found = append(found, wire.Notice{Kind: f.Kind, Column: f.Column, What: f.What})
+			found = append(found, jobs.Notice{Kind: f.Kind, Column: f.Column, What: f.What})
 		}
-		if !slices.ContainsFunc(found, func(n wire.Notice) bool { return n.Kind == columnstats.Column }) {
+		if !slices.ContainsFunc(found, func(n jobs.Notice) bool { return n.Kind == columnstats.Column }) {
 			past.Add(now)
 		}
 		kinds, all := map[string]int{columnstats.Column: 0, columnstats.Time: 0}, map[string]bool{}
@@ -187,9 +187,9 @@ type nanValueCounts struct {
 	columns map[string]int
 }
 
-func (o *nanValueCounts) notices() (all []wire.Notice) {
+func (o *nanValueCounts) notices() (all []jobs.Notice) {
 	for _, name := range slices.Sorted(maps.Keys(o.columns)) {
-		all = append(all, wire.Notice{Kind: wire.NoticeNumber, Column: name, What: fmt.Sprintf("column %q is missing in %d of %d sampled rows, because its expression does not give a number there", name, o.columns[name], o.rows)})
+		all = append(all, jobs.Notice{Kind: jobs.NoticeNumber, Column: name, What: fmt.Sprintf("column %q is missing in %d of %d sampled rows, because its expression does not give a number there", name, o.columns[name], o.rows)})
 	}
 	return all
 }
@@ -240,7 +240,7 @@ func (r *jobRunner) warnIfNotLearning(s *progress.State, bad map[string]int64) {
 		if why != "" {
 			count = 1
 		}
-		f(r.job, wire.NoticeLoss, count)
+		f(r.job, jobs.NoticeLoss, count)
 	}
 	r.notLearning = why != ""
 }

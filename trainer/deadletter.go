@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Dead letters
@@ -288,7 +289,7 @@ func (d *deadLetterWriter) tooManyBadRowsMessage(m *snapshot.Manifest) string {
 		newest = append(newest, fmt.Sprintf("offset %d of partition %d (%s)", b.Offset, b.Partition, b.Reason))
 	}
 	if progress.BadRowsSuggestDivergence(m.BadCounts) { // the model has diverged, and the rows are not at fault
-		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelQualityWarning(&d.r.spec, progress.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
+		return fmt.Sprintf("%s. The rows are in topic %s", progress.ModelQualityWarning(&d.r.spec, jobs.Report{}, m.BadCounts), deadletter.TopicName(d.r.job))
 	}
 	return fmt.Sprintf("%d rows were put aside as bad (%s), more than train.max_bad_rows: %s allows; the newest: %s. They are in topic %s. Accept them with `tidemill job %s resume`, "+
 		"raise the limit with `resume --max-bad-rows N`, or fix the cause and train them with `replay-dead`",

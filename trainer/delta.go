@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -102,7 +103,7 @@ func (r *jobRunner) waitBetweenDeltas(ctx context.Context, wait time.Duration, r
 }
 
 // liveUpdateGapNotices returns a notice if the job's live updates do not reach its replicas. The trainer's mu must not be held.
-func (r *jobRunner) liveUpdateGapNotices() []wire.Notice {
+func (r *jobRunner) liveUpdateGapNotices() []jobs.Notice {
 	r.t.mu.Lock()
 	what := r.deltaTrouble
 	r.t.mu.Unlock()
@@ -112,7 +113,7 @@ func (r *jobRunner) liveUpdateGapNotices() []wire.Notice {
 	if what == "" {
 		return nil
 	}
-	return []wire.Notice{{Kind: wire.NoticeGap, What: what}}
+	return []jobs.Notice{{Kind: jobs.NoticeGap, What: what}}
 }
 
 // deltaResult is the outcome of one delta.

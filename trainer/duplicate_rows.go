@@ -6,8 +6,8 @@ import (
 
 	"github.com/tidemill/tidemill/internal/input/duplicates"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A job's new rows are checked for duplicates when its rows have grown by 1/copiesGrowth, and after copiesEvery if there are any.
@@ -79,14 +79,14 @@ func (r *jobRunner) checkDuplicateRows(ctx context.Context, monitor *duplicates.
 
 func (r *jobRunner) publishDuplicateRowsMetric(warning string) {
 	if f := r.t.cfg.Events.Noticed; f != nil {
-		f(r.job, wire.NoticeRepeats, min(1, len(warning)))
+		f(r.job, jobs.NoticeRepeats, min(1, len(warning)))
 	}
 }
 
 // allNotices returns the notices about the job's rows. The caller holds the trainer's mu.
-func (r *jobRunner) allNotices() []wire.Notice {
+func (r *jobRunner) allNotices() []jobs.Notice {
 	if r.repeats == "" {
 		return r.notices
 	}
-	return append([]wire.Notice{{Kind: wire.NoticeRepeats, What: r.repeats}}, r.notices...)
+	return append([]jobs.Notice{{Kind: jobs.NoticeRepeats, What: r.repeats}}, r.notices...)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -92,7 +93,7 @@ type jobRunner struct {
 	wrote  atomic.Uint64                  // revision of the job's record that this run last wrote, or started from
 	parent atomic.Int64                   // number of the newest snapshot
 	from   int64                          // number of the snapshot that the job's record named when the run began; 0 if there was none
-	origin *snapshot.Ancestor             // the snapshot from which the lineage was warm-started, if any
+	origin *jobs.Ancestor                 // the snapshot from which the lineage was warm-started, if any
 
 	parentCut     tidemill.Cut     // the cut of the newest snapshot
 	waitingLabels map[string]int64 // the newest snapshot's label values that are not yet classes
@@ -103,7 +104,7 @@ type jobRunner struct {
 	asg         tidemill.Assignment              // the job's record as last written
 	asgRevision uint64                           // revision of the job's record as last written; 0 if this run has written no record
 	load        *loadSample                      // the last sample of the shards' load; nil before the first
-	behind      []wire.Lag
+	behind      []jobs.Lag
 	// converts a parameter server's cut to partition offsets, as of the last grant of generation offsetsOf (see
 	// core.Core.Offsets); nil if the job reads its partitions directly instead of merging them
 	offsets      func(tidemill.Cut) tidemill.Cut
@@ -111,7 +112,7 @@ type jobRunner struct {
 	summary      *wire.SnapshotSummary // summary of the last snapshot that this run committed or rewound to; nil if there is none
 	size         snapshotTableSizes    // size of the tables in the snapshot that the field summary describes
 	deltaTrouble string                // the reason why deltas are failing; empty if they succeed
-	notices      []wire.Notice         // anomalies in the newest rows
+	notices      []jobs.Notice         // anomalies in the newest rows
 	repeats      string                // warns of duplicate rows in the topic; empty if there are few
 	links        []core.Link           // pairs of the job's nodes that cannot reach each other
 	waits        string                // the kind of node that the job is waiting for; empty if it has all it needs

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Lag and job events
@@ -35,12 +36,12 @@ type endOffsetSample struct {
 
 // lagOf returns each partition's lag behind its log, in rows and seconds. marks are samples of the log ends, oldest
 // first. A row's age is counted from the last sample that did not yet include it.
-func lagOf(marks []endOffsetSample, cut tidemill.Cut) []wire.Lag {
+func lagOf(marks []endOffsetSample, cut tidemill.Cut) []jobs.Lag {
 	if len(marks) == 0 {
 		return nil
 	}
 	last := marks[len(marks)-1]
-	out := make([]wire.Lag, len(last.ends))
+	out := make([]jobs.Lag, len(last.ends))
 	for p, end := range last.ends {
 		if p >= len(cut) || end <= cut[p] {
 			continue
@@ -52,14 +53,14 @@ func lagOf(marks []endOffsetSample, cut tidemill.Cut) []wire.Lag {
 				break
 			}
 		}
-		out[p] = wire.Lag{Rows: end - cut[p], Seconds: last.at.Sub(since).Seconds()}
+		out[p] = jobs.Lag{Rows: end - cut[p], Seconds: last.at.Sub(since).Seconds()}
 	}
 	return out
 }
 
 // monitorLag periodically measures how far the job is behind its logs, until ctx ends.
 func (r *jobRunner) monitorLag(ctx context.Context) {
-	publish := func(all []wire.Lag) {
+	publish := func(all []jobs.Lag) {
 		r.t.mu.Lock()
 		r.behind = all
 		r.t.mu.Unlock()
@@ -70,13 +71,13 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 	r.t.mu.Lock()
 	parts := max(len(r.asg.Cut), len(r.asg.Origins))
 	r.t.mu.Unlock()
-	publish(make([]wire.Lag, parts)) // publish zeros, so that the metric series exist from the start
+	publish(make([]jobs.Lag, parts)) // publish zeros, so that the metric series exist from the start
 	defer func() {
 		r.t.mu.Lock()
 		over := tidemill.JobOver(r.asg.State)
 		r.t.mu.Unlock()
 		if over {
-			publish(make([]wire.Lag, parts)) // an ended job has no lag
+			publish(make([]jobs.Lag, parts)) // an ended job has no lag
 		} else {
 			publish(nil) // the next leader reports the lag
 		}
@@ -91,7 +92,7 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 		a := r.asg
 		r.t.mu.Unlock()
 		if tidemill.JobOver(a.State) { // the job has ended, and its last versions are being judged
-			publish(make([]wire.Lag, parts))
+			publish(make([]jobs.Lag, parts))
 			continue
 		}
 		cut, trains := r.trainedCut(ctx, &a)
@@ -120,7 +121,7 @@ func (r *jobRunner) monitorLag(ctx context.Context) {
 			marks = downsampleOlderHalf(marks)
 		}
 		lags := lagOf(marks, cut)
-		if trains && !slices.ContainsFunc(lags, func(l wire.Lag) bool { return l.Rows > 0 }) {
+		if trains && !slices.ContainsFunc(lags, func(l jobs.Lag) bool { return l.Rows > 0 }) {
 			idle = idleEvery // poll less often, because a worker reports new rows
 		}
 		publish(lags)

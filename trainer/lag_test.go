@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 func TestLagOf(t *testing.T) {
@@ -14,13 +14,13 @@ func TestLagOf(t *testing.T) {
 	marks := []endOffsetSample{{at(0), tidemill.Cut{10, 5}}, {at(5), tidemill.Cut{20, 5}}, {at(10), tidemill.Cut{30, 5}}}
 	for _, c := range []struct {
 		cut  tidemill.Cut
-		want []wire.Lag
+		want []jobs.Lag
 	}{
-		{tidemill.Cut{30, 5}, []wire.Lag{{}, {}}},
-		{tidemill.Cut{25, 5}, []wire.Lag{{Rows: 5, Seconds: 5}, {}}},
-		{tidemill.Cut{20, 5}, []wire.Lag{{Rows: 10, Seconds: 5}, {}}},
-		{tidemill.Cut{12, 4}, []wire.Lag{{Rows: 18, Seconds: 10}, {Rows: 1, Seconds: 10}}},
-		{tidemill.Cut{3, 5}, []wire.Lag{{Rows: 27, Seconds: 10}, {}}}, // the rows predate the first sample, so the age is a lower bound
+		{tidemill.Cut{30, 5}, []jobs.Lag{{}, {}}},
+		{tidemill.Cut{25, 5}, []jobs.Lag{{Rows: 5, Seconds: 5}, {}}},
+		{tidemill.Cut{20, 5}, []jobs.Lag{{Rows: 10, Seconds: 5}, {}}},
+		{tidemill.Cut{12, 4}, []jobs.Lag{{Rows: 18, Seconds: 10}, {Rows: 1, Seconds: 10}}},
+		{tidemill.Cut{3, 5}, []jobs.Lag{{Rows: 27, Seconds: 10}, {}}}, // the rows predate the first sample, so the age is a lower bound
 	} {
 		if got := lagOf(marks, c.cut); !slices.Equal(got, c.want) {
 			t.Errorf("at %v: %v, want %v", c.cut, got, c.want)

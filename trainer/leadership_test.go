@@ -26,6 +26,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -235,9 +236,9 @@ func TestLeaderWithoutTheStore(t *testing.T) {
 		}
 		says("a", "a worker")
 		leads("a", "with the store in reach")
-		says("a", wire.StoreNode)
+		says("a", jobs.StoreNode)
 		leads("b", "when a is cut off")
-		says("b", wire.StoreNode)
+		says("b", jobs.StoreNode)
 		leads("b", "when both are cut off")
 		says("a")
 		leads("a", "when a reaches it again")
@@ -357,7 +358,7 @@ func TestSuccessor(t *testing.T) {
 		{"all servers, from both trainers", map[string][]string{"a": {"p1", "p2"}, "b": {"p1", "p2"}}, ""},
 		{"one worker of two", map[string][]string{"w1": {"a"}}, ""},
 		{"all workers", map[string][]string{"w1": {"a"}, "w2": {"a"}}, "b"},
-		{"all workers, and the other from the store", map[string][]string{"w1": {"a"}, "w2": {"a"}, "b": {wire.StoreNode}}, ""},
+		{"all workers, and the other from the store", map[string][]string{"w1": {"a"}, "w2": {"a"}, "b": {jobs.StoreNode}}, ""},
 		{"only the workers from the servers", map[string][]string{"w1": {"p1", "p2"}, "w2": {"p1", "p2"}}, ""},
 	} {
 		m := New(Config{Logger: slog.New(slog.DiscardHandler)}).members

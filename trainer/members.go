@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/numerics"
 	"github.com/tidemill/tidemill/internal/store/upgrade"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -172,7 +173,7 @@ func (m *members) unreachablePeers() core.Unreached {
 	var u core.Unreached
 	for id, s := range m.all {
 		for _, to := range s.Unreached {
-			if _, ok := m.all[to]; ok && to != id || to == wire.StoreNode {
+			if _, ok := m.all[to]; ok && to != id || to == jobs.StoreNode {
 				if u == nil {
 					u = core.Unreached{}
 				}
@@ -203,7 +204,7 @@ func (m *members) betterLeader(leader string) (other, lacks string) {
 // all remaining members of a role. It returns "" if there is none. The caller holds mu.
 func (m *members) unreachableService(trainer string) string {
 	own := m.all[trainer].Unreached
-	if slices.Contains(own, wire.StoreNode) {
+	if slices.Contains(own, jobs.StoreNode) {
 		return "the object store"
 	}
 	for _, role := range []string{"ps", "worker"} {
@@ -238,12 +239,12 @@ func (m *members) psAddresses() map[string]string {
 }
 
 // blockedConnections returns the given pairs of members that cannot reach each other, with their addresses added.
-func (m *members) blockedConnections(links []core.Link) []wire.Blocked {
+func (m *members) blockedConnections(links []core.Link) []jobs.Blocked {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var out []wire.Blocked
+	var out []jobs.Blocked
 	for _, l := range links {
-		out = append(out, wire.Blocked{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
+		out = append(out, jobs.Blocked{From: l.From, To: l.To, FromAddr: m.all[l.From].Addr, ToAddr: m.all[l.To].Addr})
 	}
 	return out
 }

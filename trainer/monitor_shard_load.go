@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -18,11 +19,11 @@ const loadEvery = 2 * time.Second
 type loadSample struct {
 	generation, routes uint64
 	shards             []timestampedShardRate // load by shard; an empty owner means that the load is unknown
-	notices            []wire.Notice          // notices about tables that grow without a limit, and about gaps in live updates
+	notices            []jobs.Notice          // notices about tables that grow without a limit, and about gaps in live updates
 }
 
 type timestampedShardRate struct {
-	wire.ShardRate
+	jobs.ShardRate
 	at time.Time
 }
 
@@ -61,10 +62,10 @@ func (r *jobRunner) monitorShardLoad(ctx context.Context) {
 }
 
 // updateNoticeMetrics reports the notices of a sample to the metrics.
-func (r *jobRunner) updateNoticeMetrics(notices []wire.Notice) {
-	for _, kind := range []string{wire.NoticeMemory, wire.NoticeGap} {
+func (r *jobRunner) updateNoticeMetrics(notices []jobs.Notice) {
+	for _, kind := range []string{jobs.NoticeMemory, jobs.NoticeGap} {
 		n := 0
-		if slices.ContainsFunc(notices, func(n wire.Notice) bool { return n.Kind == kind }) {
+		if slices.ContainsFunc(notices, func(n jobs.Notice) bool { return n.Kind == kind }) {
 			n = 1
 		}
 		if f := r.t.cfg.Events.Noticed; f != nil {
@@ -105,7 +106,7 @@ func (r *jobRunner) sampleLoad(ctx context.Context, a *tidemill.Assignment) *loa
 			defer mu.Unlock()
 			for _, l := range st.Load {
 				if l.Shard >= 0 && l.Shard < len(a.Shards) && a.Shards[l.Shard].Member == id {
-					s.shards[l.Shard] = timestampedShardRate{wire.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
+					s.shards[l.Shard] = timestampedShardRate{jobs.ShardRate{Shard: l.Shard, Owner: id, Rows: l.Rows, Pulled: l.Pulled, Pushed: l.Pushed}, time.Now()}
 				}
 			}
 		}()

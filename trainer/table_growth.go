@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/ram"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A job's tables count as large when they take largeTables bytes on one parameter server, or 1/largeShare of the
@@ -67,7 +67,7 @@ func availableMemory() int64 {
 func (r *jobRunner) addTableGrowthNotice(g *tableGrowthMonitor, s *loadSample) {
 	what := g.recordSizes(r.model.Load().Layout.Tables, s.shards, availableMemory(), time.Now())
 	if what != "" {
-		s.notices = []wire.Notice{{Kind: wire.NoticeMemory, What: what}}
+		s.notices = []jobs.Notice{{Kind: jobs.NoticeMemory, What: what}}
 		if !g.warned {
 			r.log.Warn("a table grows without a limit", "why", what)
 		}

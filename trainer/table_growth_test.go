@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A notice is raised while tables without a limit are large on one server and grow.
@@ -33,7 +33,7 @@ func TestGrowthNotice(t *testing.T) {
 	} {
 		now = now.Add(c.later)
 		tables := []snapshot.TableLayout{{TableSpec: tidemill.TableSpec{Dim: 10, MaxRows: c.maxRows}}}
-		shards := []timestampedShardRate{{ShardRate: wire.ShardRate{Owner: "a", Rows: c.a}}, {ShardRate: wire.ShardRate{Owner: "b", Rows: c.b}}}
+		shards := []timestampedShardRate{{ShardRate: jobs.ShardRate{Owner: "a", Rows: c.a}}, {ShardRate: jobs.ShardRate{Owner: "b", Rows: c.b}}}
 		if got := g.recordSizes(tables, shards, c.available, now); strings.Contains(got, "train.max_rows") != c.notice {
 			t.Errorf("%s: %q", c.name, got)
 		}

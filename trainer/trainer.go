@@ -22,6 +22,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/retry"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
@@ -85,7 +86,7 @@ type Events struct {
 	// DeadLettered is called after bad rows were appended to the dead-letter topic.
 	DeadLettered func(job string, rows int)
 	// Behind reports the lag of each of a job's partitions. all is nil once another trainer leads the job.
-	Behind func(job string, all []wire.Lag)
+	Behind func(job string, all []jobs.Lag)
 	// Noticed reports the current number of a job's notices of one kind.
 	Noticed func(job, kind string, n int)
 }

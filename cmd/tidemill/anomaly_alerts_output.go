@@ -9,12 +9,12 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/learn"
 	"github.com/tidemill/tidemill/internal/model/incident"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // showAlertReasons prints the commonest reasons of alerts.
-func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
+func showAlertReasons(w io.Writer, reasons []jobs.AlertReasonCount) {
 	if len(reasons) == 0 {
 		return
 	}
@@ -27,7 +27,7 @@ func showAlertReasons(w io.Writer, reasons []progress.AlertReasonCount) {
 }
 
 // showAlerts prints a job's rate of alerts and their commonest reasons, as rows of its status.
-func showAlerts(row func(name, format string, args ...any), a *progress.AnomalyAlertStats) {
+func showAlerts(row func(name, format string, args ...any), a *jobs.AnomalyAlertStats) {
 	const shown = 3
 	row("alerts", "%s", a)
 	if a.AllIncidents > 0 {
@@ -65,7 +65,7 @@ func showIncidents(w io.Writer, all []incident.Incident) {
 func showUnusualRows(w io.Writer, r *learn.Result) {
 	a := r.Alerts
 	fmt.Fprintf(w, "\n%s: %s rows, %s alerts (%s; the budget is %s)\n",
-		r.Model, display.Count(a.Rows), display.Count(a.Alerts), progress.FormatAlertRate(a.ShareOfRows()), progress.FormatAlertRate(a.Budget.Share()))
+		r.Model, display.Count(a.Rows), display.Count(a.Alerts), jobs.FormatAlertRate(a.ShareOfRows()), jobs.FormatAlertRate(a.Budget.Share()))
 	if len(r.Incidents) > 0 {
 		fmt.Fprintf(w, "\nIncidents: %s, the most unusual first\n", display.Count(a.AllIncidents))
 		showIncidents(w, r.Incidents)
@@ -73,7 +73,7 @@ func showUnusualRows(w io.Writer, r *learn.Result) {
 	}
 	var lines [][]string
 	for _, u := range r.Unusual {
-		lines = append(lines, []string{display.Count(u.Row), numtext.Fixed(float64(u.Score), 1), progress.FormatAlertRate(u.Tail), u.Why})
+		lines = append(lines, []string{display.Count(u.Row), numtext.Fixed(float64(u.Score), 1), jobs.FormatAlertRate(u.Tail), u.Why})
 	}
 	display.Table(w, "ROW SCORE AS-UNUSUAL WHY", lines)
 	if r.Output != "" {

@@ -12,13 +12,13 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
 )
 
-// These tests run unmodified third-party clients, and check that they get the same answers as internal/net/oipclient. With
+// These tests run unmodified third-party clients, and check that they get the same answers as internal/cli/oipclient. With
 // TIDEMILL_REQUIRE_CLIENTS=1, a client that cannot be installed fails the test.
 
 // clientRows is the number of rows in each client's request.
@@ -163,7 +163,7 @@ gate: {mode: "off"}
 	return n.newCase("kinds", c.Rows)
 }
 
-// newCase builds a case from rows, and gets the expected answer through internal/net/oipclient.
+// newCase builds a case from rows, and gets the expected answer through internal/cli/oipclient.
 func (n *liveNode) newCase(model string, rows arrow.RecordBatch) *clientCase {
 	n.t.Helper()
 	client := oipclient.New(n.dial())
@@ -222,7 +222,7 @@ func columnValues(t *testing.T, col arrow.Array) any {
 	return nil
 }
 
-// check compares a client's answer with the answer of internal/net/oipclient, bit for bit.
+// check compares a client's answer with the answer of internal/cli/oipclient, bit for bit.
 func (c *clientCase) check(t *testing.T, who, answeredBy, version string, shape []int64, values []float64) {
 	t.Helper()
 	if answeredBy != c.Name || version != fmt.Sprint(c.want.Version) {

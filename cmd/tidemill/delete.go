@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/topicctl"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 func newDeleteCommand(a *app) *cobra.Command {
@@ -27,12 +27,12 @@ func newDeleteCommand(a *app) *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newDeleteTopicCommand(a), newDeleteJobOrModelCommand(a, jobs.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
+	cmd.AddCommand(newDeleteTopicCommand(a), newDeleteJobOrModelCommand(a, control.DeletesJob, `Delete a job that has ended, with its snapshots, savepoints and dead letters. The command lists what
 it will delete and asks for confirmation.
 
 The model and its versions remain and keep serving, but they can no longer be rebuilt. No new job
 can warm-start from the deleted job.`),
-		newDeleteJobOrModelCommand(a, jobs.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
+		newDeleteJobOrModelCommand(a, control.DeletesModel, `Delete all versions of a model and the gate's decisions on them. The model is no longer served. The
 command lists what it will delete and asks for confirmation.
 
 The job that trains the model must have ended, and the model must have no rival. Pipes that score with
@@ -58,15 +58,15 @@ func newDeleteJobOrModelCommand(a *app, kind, long string) *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			remove := func(dry bool) (jobs.Deletion, error) {
-				return connect.CallWithRetry(cmd.Context(), c, func(ctx context.Context) (jobs.Deletion, error) { return c.Jobs.Delete(ctx, kind, given[0], dry) })
+			remove := func(dry bool) (control.Deletion, error) {
+				return connect.CallWithRetry(cmd.Context(), c, func(ctx context.Context) (control.Deletion, error) { return c.Jobs.Delete(ctx, kind, given[0], dry) })
 			}
 			if !yes {
 				d, err := remove(true)
 				if err != nil {
 					return err
 				}
-				if d.Kind == jobs.DeletesModel && d.Note != "" {
+				if d.Kind == control.DeletesModel && d.Note != "" {
 					a.notef("%s", d.Note)
 				}
 				if ok, err := a.confirm("Delete " + describeDeletion(d) + ", permanently?"); err != nil || !ok {
@@ -92,12 +92,12 @@ func newDeleteJobOrModelCommand(a *app, kind, long string) *cobra.Command {
 }
 
 // describeDeletion lists the contents of a deleted job or model in one phrase.
-func describeDeletion(d jobs.Deletion) string {
+func describeDeletion(d control.Deletion) string {
 	if d.Kind == "pipe" {
 		return fmt.Sprintf("pipe %s (the topic that it has filled is kept)", d.Name)
 	}
 	s := fmt.Sprintf("%s %s with ", d.Kind, d.Name)
-	if d.Kind == jobs.DeletesModel {
+	if d.Kind == control.DeletesModel {
 		s += display.Count(int64(d.Versions)) + " versions"
 		if d.Serves > 0 {
 			s += fmt.Sprintf(", of which v%d serves", d.Serves)

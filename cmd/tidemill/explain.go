@@ -15,8 +15,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/text/numtext"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 func newExplainCommand(a *app) *cobra.Command {

@@ -14,11 +14,11 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/stream/source/file/parquet"
 	"github.com/tidemill/tidemill/internal/text/numtext"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 func newImportCommand(a *app) *cobra.Command {
-	p, o := connect.Target{}, jobs.Import{}
+	p, o := connect.Target{}, control.Import{}
 	var (
 		check   string
 		missing float64
@@ -76,7 +76,7 @@ For several classes, give prediction_0, prediction_1 and so on, in the file's or
 	return cmd
 }
 
-func showModelImportResult(w io.Writer, file string, out *jobs.Imported) {
+func showModelImportResult(w io.Writer, file string, out *control.Imported) {
 	fmt.Fprintf(w, "%s is version %d of model %s\n\n", file, out.Version, out.Model)
 	var rows [][]string
 	for i, j := range out.Joins {

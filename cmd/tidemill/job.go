@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // jobVerbs lists the values of the second argument of job, each with its help text.
@@ -121,7 +121,7 @@ func newJobCommand(a *app) *cobra.Command {
 				return a.printJobFile(ctx, c, name, inSQL)
 			case strings.Contains(verb, "savepoint"):
 				return a.runSavepointSubcommand(ctx, c, name, verb, label, why)
-			case verb == jobs.VerbReplayDead:
+			case verb == control.VerbReplayDead:
 				return a.replayDeadLetters(ctx, c, name, replay)
 			case verb == "watch":
 				return a.watchJob(ctx, c, name)

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // printJobFile prints a job in YAML, or in SQL.
@@ -96,7 +97,7 @@ type replayDeadFlags struct {
 }
 
 func (f *replayDeadFlags) validate(verb string) error {
-	if verb != jobs.VerbReplayDead && (f.reason != "" || f.limit != 0) {
+	if verb != control.VerbReplayDead && (f.reason != "" || f.limit != 0) {
 		return tidemill.Invalid("--reason and --limit cannot be used with %s", "they belong to replay-dead", verb)
 	}
 	if f.limit < 0 {
@@ -107,7 +108,7 @@ func (f *replayDeadFlags) validate(verb string) error {
 
 // replayDeadLetters sends dead letters back to training, and prints the counts.
 func (a *app) replayDeadLetters(ctx context.Context, c *connect.Cluster, name string, f replayDeadFlags) error {
-	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ReplayStatus, error) {
+	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (control.ReplayStatus, error) {
 		return c.Jobs.Replay(ctx, name, f.reason, f.limit)
 	})
 	if err != nil {

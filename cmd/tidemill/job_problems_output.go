@@ -5,20 +5,19 @@ import (
 	"io"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
 )
 
 // showJobProblems prints a job's problems. They are not wrapped, so that grep finds each one whole.
-func showJobProblems(w io.Writer, problems []wire.Problem) {
+func showJobProblems(w io.Writer, problems []jobs.Problem) {
 	for _, p := range problems {
-		if p.Kind == wire.ProblemFailed || p.Kind == wire.ProblemPaused { // the first line has the reason
+		if p.Kind == jobs.ProblemFailed || p.Kind == jobs.ProblemPaused { // the first line has the reason
 			fmt.Fprintf(w, "  %s\n", p.Remedy)
 			continue
 		}
 		fmt.Fprintf(w, "  %-11s %s\n", p.Severity, p.What)
-		if p.Severity != wire.SeverityNotice && p.Remedy != "" {
+		if p.Severity != jobs.SeverityNotice && p.Remedy != "" {
 			fmt.Fprintf(w, "  %-11s %s\n", "", p.Remedy)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
@@ -41,7 +40,7 @@ func showJob(w io.Writer, st jobs.Status) {
 		showProgressiveLosses(row, st)
 	}
 	for _, s := range st.Gate {
-		if !slices.ContainsFunc(problems, func(p wire.Problem) bool { return strings.HasSuffix(p.What, s) }) {
+		if !slices.ContainsFunc(problems, func(p jobs.Problem) bool { return strings.HasSuffix(p.What, s) }) {
 			row("gate", "%s", s)
 		}
 	}
@@ -168,7 +167,7 @@ func jobStatusLine(st jobs.Status) string {
 }
 
 // aucSuffix formats a report's AUC as a suffix, or returns "" if the label is not binary.
-func aucSuffix(p progress.Report) string {
+func aucSuffix(p jobs.Report) string {
 	if p.AUC == 0 {
 		return ""
 	}
@@ -176,7 +175,7 @@ func aucSuffix(p progress.Report) string {
 }
 
 // totalLag returns a job's lag in rows, summed over its partitions, and the largest lag in seconds.
-func totalLag(all []wire.Lag) (rows int64, seconds float64) {
+func totalLag(all []jobs.Lag) (rows int64, seconds float64) {
 	for _, l := range all {
 		rows, seconds = rows+l.Rows, max(seconds, l.Seconds)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidemill/tidemill/internal/cli/display"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Help texts of the flag --join.
@@ -21,7 +21,7 @@ func addJoinFlag(cmd *cobra.Command, to *[]string, help string) {
 }
 
 // showJoin prints the status of a table or a stream that a pipe joins.
-func showJoin(row func(name, format string, args ...any), j *wire.JoinStatus) {
+func showJoin(row func(name, format string, args ...any), j *jobs.JoinStatus) {
 	text := fmt.Sprintf("%s from topic %s: %s keys in %s", j.Name, j.Topic, display.Count(j.Keys), display.Size(j.Bytes))
 	if j.NewestMillis != 0 {
 		text += fmt.Sprintf(", newest row of %s", time.UnixMilli(j.NewestMillis).UTC().Format(time.RFC3339))

@@ -15,12 +15,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/start"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/net/protomap"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Every command has a description, an example and a check of its arguments.
@@ -104,10 +103,10 @@ func (w *watchedJob) CloseSend() error    { return nil }
 func (w *watchedJob) RecvMsg(m any) error { return protomap.Fill(m.(*trainerpb.Job), w.status) }
 
 func TestWatchSaysWhyAJobStands(t *testing.T) {
-	paused := jobs.Status{Job: "stars", State: tidemill.JobPaused, Reason: "11 rows were put aside", Recent: progress.Report{Examples: 5, Loss: 0.25}}
+	paused := jobs.Status{Job: "stars", State: tidemill.JobPaused, Reason: "11 rows were put aside", Recent: jobs.Report{Examples: 5, Loss: 0.25}}
 	var out, errs strings.Builder
 	a := &app{out: &out, err: &errs}
-	err := a.watchJob(t.Context(), &connect.Cluster{Jobs: api.NewClient(&watchedJob{status: paused}, "somebody")}, "stars")
+	err := a.watchJob(t.Context(), &connect.Cluster{Jobs: control.NewClient(&watchedJob{status: paused}, "somebody")}, "stars")
 	if err == nil || !strings.HasPrefix(err.Error(), "job stars is paused: 11 rows were put aside") {
 		t.Errorf("watch says %q, %v", errs.String(), err)
 	}

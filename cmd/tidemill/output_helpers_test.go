@@ -16,7 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/start"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/text/numtext"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 func TestNodeLogsOnlyWarningsAtATerminal(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // overviewRows returns n rows as CSV. shift is added to the column x, after the label has been drawn.
@@ -60,7 +61,7 @@ train: {batch: 50, snapshot: {every: 500 rows}}
 	n.add("shifting", "after", overviewRows(r, 1000, 5))
 	n.until("drift is detected and all models have a served loss", func() bool {
 		st, err := n.Jobs().Status(n.ctx, "shifted")
-		if err != nil || !slices.ContainsFunc(jobs.Now(&st).Drift, func(d history.Drift) bool { return d.Column == "x" }) {
+		if err != nil || !slices.ContainsFunc(control.Now(&st).Drift, func(d history.Drift) bool { return d.Column == "x" }) {
 			return false
 		}
 		all, err := n.Jobs().Statuses(n.ctx)

@@ -19,7 +19,6 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/node/page"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -91,33 +90,33 @@ func TestProblemsInAllViews(t *testing.T) {
 		roles            []string
 		cause            func(n *troubledNode)
 	}{
-		{"no server", wire.ProblemWaits, "role ps", []string{"stream", "trainer", "worker", "serving"}, func(n *troubledNode) { n.train("t", "") }},
-		{"no worker", wire.ProblemWaits, "role worker", []string{"stream", "trainer", "ps", "serving"}, func(n *troubledNode) { n.train("t", "") }},
-		{"paused", wire.ProblemPaused, "paused", nil, func(n *troubledNode) {
+		{"no server", jobs.ProblemWaits, "role ps", []string{"stream", "trainer", "worker", "serving"}, func(n *troubledNode) { n.train("t", "") }},
+		{"no worker", jobs.ProblemWaits, "role worker", []string{"stream", "trainer", "ps", "serving"}, func(n *troubledNode) { n.train("t", "") }},
+		{"paused", jobs.ProblemPaused, "paused", nil, func(n *troubledNode) {
 			n.serve("")
 			n.must("job", "m", "pause")
 		}},
-		{"failed", wire.ProblemFailed, "failed", nil, func(n *troubledNode) { n.train("t", "where: x > 100\ntrain: {until_end: true}") }},
-		{"not proven", wire.ProblemUnserved, "are needed", nil, func(n *troubledNode) { n.train("t", "gate: {min_examples: 20000}") }},
-		{"pinned", wire.ProblemPinned, "chose it", nil, func(n *troubledNode) {
+		{"failed", jobs.ProblemFailed, "failed", nil, func(n *troubledNode) { n.train("t", "where: x > 100\ntrain: {until_end: true}") }},
+		{"not proven", jobs.ProblemUnserved, "are needed", nil, func(n *troubledNode) { n.train("t", "gate: {min_examples: 20000}") }},
+		{"pinned", jobs.ProblemPinned, "chose it", nil, func(n *troubledNode) {
 			n.serve("")
 			n.must("promote", "m@10", "--why", "a test")
 		}},
-		{"stuck labels", wire.ProblemStuck, "labels look stuck", nil, func(n *troubledNode) {
+		{"stuck labels", jobs.ProblemStuck, "labels look stuck", nil, func(n *troubledNode) {
 			n.serve("")
 			n.feed(",1\n", ",0\n")
 		}},
-		{"inverted labels", wire.ProblemBaseline, "baseline serves", nil, func(n *troubledNode) {
+		{"inverted labels", jobs.ProblemBaseline, "baseline serves", nil, func(n *troubledNode) {
 			n.serve("train: {until_end: true}")
 			n.feed(",1\n", ",0\n", ",0\n", ",1\n")
 		}},
-		{"paused pipe", wire.ProblemPipe, "pipe u", nil, func(n *troubledNode) {
+		{"paused pipe", jobs.ProblemPipe, "pipe u", nil, func(n *troubledNode) {
 			n.must("submit", n.file("u.sql", "INSERT INTO u SELECT * FROM t"))
 			n.must("job", "u", "wait", "--examples", "3000", "--timeout", "1m")
 			n.train("u", "")
 			n.must("job", "u", "pause")
 		}},
-		{"damaged snapshot", wire.ProblemDamaged, "cannot be read", nil, func(n *troubledNode) {
+		{"damaged snapshot", jobs.ProblemDamaged, "cannot be read", nil, func(n *troubledNode) {
 			n.serve("train: {until_end: true}")
 			n.finish("m")
 			chain, err := snapshot.ManifestChain(n.Bucket(), "m")
@@ -135,14 +134,14 @@ func TestProblemsInAllViews(t *testing.T) {
 			n.liveNode = startLive(t, n.dir, node.Config{Roles: c.roles, Stream: "127.0.0.1:0"})
 			n.feed()
 			c.cause(n)
-			var p wire.Problem
+			var p jobs.Problem
 			n.until("the job has the problem", func() bool {
 				var st jobs.Status
 				out, _ := n.cli("job", "m", "--json")
 				if json.Unmarshal([]byte(out), &st) != nil {
 					return false
 				}
-				at := slices.IndexFunc(st.Problems, func(p wire.Problem) bool { return p.Kind == c.kind && strings.Contains(p.What, c.says) })
+				at := slices.IndexFunc(st.Problems, func(p jobs.Problem) bool { return p.Kind == c.kind && strings.Contains(p.What, c.says) })
 				if at >= 0 {
 					p = st.Problems[at]
 				}
@@ -150,7 +149,7 @@ func TestProblemsInAllViews(t *testing.T) {
 			})
 			for _, args := range [][]string{{"job", "m"}, {"jobs"}, {"doctor"}} {
 				out, code := n.cli(args...)
-				if !strings.Contains(strings.Join(strings.Fields(out), " "), c.says) || args[0] == "doctor" && p.Severity == wire.SeverityError && code == 0 {
+				if !strings.Contains(strings.Join(strings.Fields(out), " "), c.says) || args[0] == "doctor" && p.Severity == jobs.SeverityError && code == 0 {
 					t.Errorf("%s exits with %d, and should say %q:\n%s", args[0], code, c.says, out)
 				}
 			}
@@ -163,7 +162,7 @@ func TestProblemsInAllViews(t *testing.T) {
 			}
 			series := fmt.Sprintf(`tidemill_job_problem{job="m",kind=%q,severity=%q} 1`, p.Kind, p.Severity)
 			n.until("the metrics have "+series, func() bool { return strings.Contains(n.get("/metrics"), series) })
-			if c.kind == wire.ProblemWaits {
+			if c.kind == jobs.ProblemWaits {
 				n.until("the lag counts the waiting rows", func() bool {
 					return strings.Contains(n.get("/metrics"), `tidemill_trainer_lag_rows{job="m",partition="0"} 3000`)
 				})
@@ -176,7 +175,7 @@ func TestProblemsInAllViews(t *testing.T) {
 }
 
 // alerts reports whether deploy/monitoring/alerts.yaml has a rule for a problem.
-func alerts(t *testing.T, p wire.Problem) bool {
+func alerts(t *testing.T, p jobs.Problem) bool {
 	t.Helper()
 	rules, err := os.ReadFile(filepath.Join("..", "..", "deploy", "monitoring", "alerts.yaml"))
 	if err != nil {
@@ -186,6 +185,6 @@ func alerts(t *testing.T, p wire.Problem) bool {
 	if general != nil && !slices.Contains(strings.Split(string(general[1]), "|"), p.Kind) {
 		return true
 	}
-	own := map[string]string{wire.ProblemFailed: "TidemillJobFailed", wire.ProblemPaused: "TidemillJobPaused", wire.ProblemBaseline: "TidemillConstantServes"}
+	own := map[string]string{jobs.ProblemFailed: "TidemillJobFailed", jobs.ProblemPaused: "TidemillJobPaused", jobs.ProblemBaseline: "TidemillConstantServes"}
 	return own[p.Kind] != "" && bytes.Contains(rules, []byte("alert: "+own[p.Kind]))
 }

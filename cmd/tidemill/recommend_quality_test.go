@@ -15,7 +15,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -180,7 +179,7 @@ func testLiveRecommender(t *testing.T, c *taskCluster, prove string) {
 		t.Errorf("the served answers have %+v", hits)
 	}
 	for _, n := range st.Notices {
-		if n.Kind == wire.NoticeRequests || n.Kind == wire.NoticeDrift && n.Column != "" {
+		if n.Kind == jobs.NoticeRequests || n.Kind == jobs.NoticeDrift && n.Column != "" {
 			t.Errorf("the job has the notice %q", n.What)
 		}
 	}

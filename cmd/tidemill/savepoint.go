@@ -9,19 +9,19 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // savepointNameFromArgs returns the savepoint label, which is the third argument of `tidemill job`. The label is optional for the
 // verb savepoint and required for delete-savepoint. Other verbs take none.
 func savepointNameFromArgs(verb string, given []string) (string, error) {
 	if len(given) < 3 {
-		if verb == jobs.VerbDeleteSavepoint {
+		if verb == control.VerbDeleteSavepoint {
 			return "", tidemill.Invalid("delete-savepoint needs a label", "see tidemill job "+given[0]+" savepoints")
 		}
 		return "", nil
 	}
-	if verb != jobs.VerbSavepoint && verb != jobs.VerbDeleteSavepoint {
+	if verb != control.VerbSavepoint && verb != control.VerbDeleteSavepoint {
 		return "", tidemill.Invalid("%q is one argument too many", "only savepoint and delete-savepoint take a label", given[2])
 	}
 	return given[2], snapshot.CheckSavepointName(given[2])
@@ -30,7 +30,7 @@ func savepointNameFromArgs(verb string, given []string) (string, error) {
 // runSavepointSubcommand runs the verbs savepoint, savepoints and delete-savepoint.
 func (a *app) runSavepointSubcommand(ctx context.Context, c *connect.Cluster, job, verb, label, why string) error {
 	switch verb {
-	case jobs.VerbSavepoints:
+	case control.VerbSavepoints:
 		all, err := connect.CallJobService(ctx, c, job, c.Jobs.Savepoints)
 		if err != nil {
 			return err
@@ -40,7 +40,7 @@ func (a *app) runSavepointSubcommand(ctx context.Context, c *connect.Cluster, jo
 		}
 		listSavepoints(a.textWriter(), job, all)
 		return nil
-	case jobs.VerbDeleteSavepoint:
+	case control.VerbDeleteSavepoint:
 		s, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (snapshot.Savepoint, error) { return c.Jobs.DeleteSavepoint(ctx, job, label) })
 		if err != nil {
 			return err
@@ -53,7 +53,7 @@ func (a *app) runSavepointSubcommand(ctx context.Context, c *connect.Cluster, jo
 			fmt.Fprintf(w, "savepoint %s of job %s is deleted; snapshot %d may be garbage-collected\n", s.Name, s.Job, s.Snapshot)
 		})
 	}
-	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.SavepointStatus, error) {
+	st, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (control.SavepointStatus, error) {
 		return c.Jobs.Savepoint(ctx, job, label, why)
 	})
 	if err != nil {

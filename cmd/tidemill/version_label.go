@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/modelctl"
 	"github.com/tidemill/tidemill/internal/cli/parse"
 	"github.com/tidemill/tidemill/internal/store/registry"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 func newVersionLabelCommand(a *app) *cobra.Command {

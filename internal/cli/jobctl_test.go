@@ -78,12 +78,12 @@ func TestLifeOfAJob(t *testing.T) {
 		}
 	}
 
-	control(jobs.VerbPause)
+	order(control.VerbPause)
 	if _, err := wait(jobctl.WaitCondition{State: tidemill.JobFinished}); err == nil || !strings.Contains(err.Error(), "paused") {
 		t.Errorf("waiting for a paused job: %v", err)
 	}
-	control(jobs.VerbResume)
-	control(jobs.VerbFinish)
+	order(control.VerbResume)
+	order(control.VerbFinish)
 	updates := 0
 	st, err := jobctl.Watch(ctx, c, "m", func(jobs.Status) error { updates++; return nil }, func(jobs.Status, string) {})
 	if err != nil || st.State != tidemill.JobFinished || st.Judging || updates == 0 {

@@ -3,8 +3,8 @@ package node
 import (
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
-	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // # Permissions between nodes
@@ -93,16 +93,16 @@ var callTable = map[string]callPolicy{
 
 	trainerAPI + "Link": {internode, "", workers, nil},
 
-	jobsAPI + "Submit":          {changes, jobs.VerbSubmit, operators, maySubmit},
-	jobsAPI + "Import":          {changes, jobs.VerbImport, operators, mayImport},
-	jobsAPI + "Upload":          {changes, jobs.VerbUpload, operators, requireAnyManageRight},
-	jobsAPI + "Pause":           {changes, jobs.VerbPause, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Resume":          {changes, jobs.VerbResume, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Stop":            {changes, jobs.VerbFinish, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Replay":          {changes, jobs.VerbReplayDead, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Savepoint":       {changes, jobs.VerbSavepoint, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "DeleteSavepoint": {changes, jobs.VerbDeleteSavepoint, operators, requireJobRight(rights.Manage)},
-	jobsAPI + "Delete":          {changes, jobs.VerbDelete, operators, requireRight(rights.Manage, nameGetter.GetName)},
+	jobsAPI + "Submit":          {changes, control.VerbSubmit, operators, maySubmit},
+	jobsAPI + "Import":          {changes, control.VerbImport, operators, mayImport},
+	jobsAPI + "Upload":          {changes, control.VerbUpload, operators, requireAnyManageRight},
+	jobsAPI + "Pause":           {changes, control.VerbPause, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Resume":          {changes, control.VerbResume, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Stop":            {changes, control.VerbFinish, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Replay":          {changes, control.VerbReplayDead, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Savepoint":       {changes, control.VerbSavepoint, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "DeleteSavepoint": {changes, control.VerbDeleteSavepoint, operators, requireJobRight(rights.Manage)},
+	jobsAPI + "Delete":          {changes, control.VerbDelete, operators, requireRight(rights.Manage, nameGetter.GetName)},
 	jobsAPI + "PreviewImport":   {readOnly, "", operators, mayPreviewImport},
 	jobsAPI + "Needs":           {readOnly, "", operators, requireAnyManageRight},
 	jobsAPI + "List":            {readOnly, "", operators, allowEveryCall},

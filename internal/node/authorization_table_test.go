@@ -17,9 +17,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
-	"github.com/tidemill/tidemill/judge/judgepb"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
+	"github.com/tidemill/tidemill/trainer/judge/judgepb"
 )
 
 // Every gRPC method and HTTP route has an entry, and every entry belongs to one of them.

@@ -21,7 +21,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/owner"
-	"github.com/tidemill/tidemill/jobs/api"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 func plainConn(t *testing.T, addr string) *grpc.ClientConn {
@@ -67,7 +67,7 @@ func TestPortsAdmitOnlyTheOwner(t *testing.T) {
 			}
 
 			conn := plainConn(t, n.Info().RPC)
-			if _, err := api.NewClient(conn, "").List(t.Context()); err != nil && !errors.Is(err, tidemill.ErrNotReady) {
+			if _, err := control.NewClient(conn, "").List(t.Context()); err != nil && !errors.Is(err, tidemill.ErrNotReady) {
 				t.Errorf("the owner's own connection is refused: %v", err)
 			}
 			for method := range n.rolesByMethod().Allow {

@@ -21,11 +21,11 @@ import (
 	"github.com/tidemill/tidemill/internal/system/cores"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/text/errtext"
-	"github.com/tidemill/tidemill/judge"
 	pscore "github.com/tidemill/tidemill/ps/core"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
+	"github.com/tidemill/tidemill/trainer/judge"
 	"github.com/tidemill/tidemill/worker"
 	workercore "github.com/tidemill/tidemill/worker/core"
 )

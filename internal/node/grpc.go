@@ -7,10 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge/judgepb"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge/judgepb"
 )
 
 // This file inspects gRPC requests, to find the names to write to the audit log.
@@ -60,7 +61,7 @@ func (r *auditRecord) fillByRequestType(request, reply any) {
 		}
 	case *trainerpb.StopOrder:
 		if m.GetCancel() {
-			r.verb = jobs.VerbCancel
+			r.verb = control.VerbCancel
 		}
 	case *trainerpb.DeleteOrder:
 		r.name = ""
@@ -86,7 +87,7 @@ func (r *auditRecord) fillByRequestType(request, reply any) {
 // noteDeleteTarget records the job or model that a delete request names.
 func (r *auditRecord) noteDeleteTarget(kind, name string, dry bool) {
 	r.job, r.model, r.dry = name, "", dry
-	if kind == jobs.DeletesModel {
+	if kind == control.DeletesModel {
 		r.job, r.model = "", name
 	}
 }
@@ -96,7 +97,7 @@ func submittedJobName(text []byte, file string) string {
 	if len(text) > maxAuditParse {
 		return ""
 	}
-	if u, _ := jobs.UsesOf(&jobs.Submission{YAML: text, File: file}); len(u.Jobs) > 0 {
+	if u, _ := control.UsesOf(&jobs.Submission{YAML: text, File: file}); len(u.Jobs) > 0 {
 		return u.Jobs[0]
 	}
 	return ""

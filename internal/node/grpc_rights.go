@@ -9,10 +9,11 @@ import (
 
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // A rightsCheck is a function that checks whether a set of rights allows one request message. The node that first receives a
@@ -77,7 +78,7 @@ func maySubmit(s rights.Set, m any) error {
 		if err := s.CheckVerbOnAnyName(rights.Manage); err != nil { // reject callers without any manage right before parsing the file
 			return err
 		}
-		u, err := jobs.UsesOf(&jobs.Submission{YAML: m.GetYaml(), File: m.GetFile(), From: jobs.From{Name: m.GetFrom()}, RivalOf: m.GetRivalOf()})
+		u, err := control.UsesOf(&jobs.Submission{YAML: m.GetYaml(), File: m.GetFile(), From: jobs.From{Name: m.GetFrom()}, RivalOf: m.GetRivalOf()})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/access"
 	"github.com/tidemill/tidemill/internal/net/rights"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 )
 
 // The values of slices quote a topic, so a job's status has them only for callers with a right to that topic.

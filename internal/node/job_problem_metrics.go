@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -63,7 +62,7 @@ func (s *jobStatusCache) get(key string, read func(context.Context) ([]jobs.Stat
 }
 
 func hasUnreadableTopic(st jobs.Status) bool {
-	return slices.ContainsFunc(st.Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemTopic })
+	return slices.ContainsFunc(st.Problems, func(p jobs.Problem) bool { return p.Kind == jobs.ProblemTopic })
 }
 
 // collectProblems reports the problems of all jobs, their need for workers, and how the inputs of requests differ from training's inputs.
@@ -82,7 +81,7 @@ func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 	}
 	all, err := k.n.statuses.get(k.n.lackingRows.key(), svc.Statuses)
 	if err != nil {
-		gauge(problem, 1, "", wire.ProblemUnknown, wire.SeverityError)
+		gauge(problem, 1, "", jobs.ProblemUnknown, jobs.SeverityError)
 	}
 	for i := range all {
 		st := &all[i]
@@ -102,7 +101,7 @@ func (k alertingMetricsCollector) collectProblems(c chan<- prometheus.Metric) {
 			gauge(differing, w.Share, st.Model, w.Column)
 		}
 		for _, n := range st.Notices {
-			if n.Kind == wire.NoticeRequests {
+			if n.Kind == jobs.NoticeRequests {
 				gauge(lacking, n.Share, st.Model, n.Column)
 			}
 		}

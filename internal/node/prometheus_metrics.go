@@ -12,14 +12,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/mapped"
 	"github.com/tidemill/tidemill/internal/system/ram"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/judge/gate"
-	"github.com/tidemill/tidemill/pipe"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/trainer"
+	"github.com/tidemill/tidemill/trainer/judge"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 	"github.com/tidemill/tidemill/worker"
+	"github.com/tidemill/tidemill/worker/pipe"
 )
 
 // metrics holds the metrics of all roles except serving, which has its own. Label cardinality is bounded by the numbers
@@ -123,7 +123,7 @@ func (m *metrics) instrumentWorkerEvents(e worker.Events) worker.Events {
 }
 
 // setPartitionLag sets the lag metrics of a job's partitions. If all is nil, the job now runs elsewhere and its series are removed.
-func (m *metrics) setPartitionLag(job string, all []wire.Lag) {
+func (m *metrics) setPartitionLag(job string, all []jobs.Lag) {
 	if all == nil {
 		m.lagRows.DeletePartialMatch(prometheus.Labels{"job": job})
 		m.lagSeconds.DeletePartialMatch(prometheus.Labels{"job": job})
@@ -146,7 +146,7 @@ func (m *metrics) instrumentPipeEvents() pipe.Events {
 
 func (m *metrics) instrumentTrainerEvents(e trainer.Events) trainer.Events {
 	behind := e.Behind
-	e.Behind = func(job string, all []wire.Lag) {
+	e.Behind = func(job string, all []jobs.Lag) {
 		m.setPartitionLag(job, all)
 		if behind != nil {
 			behind(job, all)

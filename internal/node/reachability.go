@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // reachabilityTracker tracks the members that this node needs to call but cannot reach, and lists them in the session lease. The
@@ -76,7 +76,7 @@ func (c *reachabilityCore) step(now time.Time, wanted map[string]string, up func
 			p.up, p.since = is, now
 		}
 		lasts, patience := now.Sub(p.since), max(unreachedAfter, c.lease+time.Second)
-		if id == wire.StoreNode {
+		if id == jobs.StoreNode {
 			patience = storeUnreachedAfter
 		}
 		switch {
@@ -168,7 +168,7 @@ func (n *Node) peersMemberMustReach(ctx context.Context, m tidemill.Member, forJ
 		delete(out, m.ID)
 	}
 	if addr := n.storeAddress(); addr != "" {
-		out[wire.StoreNode] = addr
+		out[jobs.StoreNode] = addr
 	}
 	// Skip this on a node that is also a parameter server. Reporting the leader as unreached would cost it its shards,
 	// although shards need only calls in the other direction, from the leader to the server.

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A member counts as unreached once its connection has been down for longer than a dead member's lease would last. It
@@ -81,7 +82,7 @@ func TestReachOfTheStore(t *testing.T) {
 	var c reachabilityCore
 	began := time.Unix(0, 0)
 	step := func(at time.Duration, addr string) bool {
-		return c.step(began.Add(at), map[string]string{wire.StoreNode: addr}, func(addr string) bool { return addr == "new" })
+		return c.step(began.Add(at), map[string]string{jobs.StoreNode: addr}, func(addr string) bool { return addr == "new" })
 	}
 	if step(0, "old") || step(unreachedAfter, "old") || !step(storeUnreachedAfter, "old") {
 		t.Fatal("the store counts as unreached at the wrong time")

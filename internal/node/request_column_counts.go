@@ -13,8 +13,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/jobrecord"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/worker/pipe"
 )
 
 // storeWait limits how long the serving role waits for the lease stores, which it can serve without.

@@ -19,11 +19,11 @@ import (
 	"github.com/tidemill/tidemill/internal/net/broker"
 	"github.com/tidemill/tidemill/internal/net/rights"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/serving/servingpb"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // everythingOn returns a set of rights that allows every verb on the names that match pattern.

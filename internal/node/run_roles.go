@@ -18,14 +18,14 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/pipe"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 	"github.com/tidemill/tidemill/trainer/link"
 	"github.com/tidemill/tidemill/worker"
+	"github.com/tidemill/tidemill/worker/pipe"
 )
 
 // runSessions holds a session lease, and runs the roles that need one while it is held. If the lease is lost, the roles
@@ -186,7 +186,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 				return nil
 			}
 		})
-		var svc *jobs.Service
+		var svc *control.Service
 		t := trainer.New(trainer.Config{
 			Member: m, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, PS: n.psOfMember,
 			Logger: n.log, Events: n.metrics.instrumentTrainerEvents(n.cfg.Trainer), Record: n.cfg.RecordTrainer, Judge: j, Deltas: j,
@@ -197,7 +197,7 @@ func (n *Node) runRoles(ctx context.Context, m tidemill.Member, s *lease.Session
 			Convert:  func(ctx context.Context, job string, snapshot int64) error { return svc.Convert(ctx, job, snapshot) },
 			Upgraded: n.upgrade.opened, WaitsForUpgrade: n.upgrade.waitsFor,
 		})
-		svc = jobs.New(jobs.Config{
+		svc = control.New(control.Config{
 			Member: m.ID, Records: n.records, Sessions: n.sessions, Bucket: n.bucket, Source: n.source, Lookups: n.lookups, PS: n.psOfMember, Leader: t,
 			Logger: n.log, Judge: j, Pipes: pipes, TryGraph: n.cfg.TryGraph, Replayed: func(job string, rows int) { n.metrics.replayed.WithLabelValues(job).Add(float64(rows)) },
 			ModelDeleted: func(model string) { n.notifyReplicasOfChampion(tidemill.Champion{Model: model}) },
@@ -480,7 +480,7 @@ func (s psProxy) Counts(ctx context.Context, job string) (wire.Status, error) {
 }
 
 // leaderJobService returns the local job service if this process is the leader, and otherwise a connection to the leader.
-func (n *Node) leaderJobService(ctx context.Context) (*jobs.Service, grpc.ClientConnInterface, error) {
+func (n *Node) leaderJobService(ctx context.Context) (*control.Service, grpc.ClientConnInterface, error) {
 	if j := n.Jobs(); j != nil && j.Leads() {
 		return j, nil, nil
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/route"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/pipe"
+	"github.com/tidemill/tidemill/worker/pipe"
 )
 
 // topicsLackingRows holds the latest result of route.TopicsLackingRows. It is safe for concurrent use, and reading it never waits.

@@ -37,7 +37,7 @@ import (
 // Old records are upgraded when they are read. Versions are checksummed and create-only, and exports and backups lie outside the cluster,
 // so none is rewritten.
 //
-// A job is converted (jobs/convert_job.go) by a warm start from its own last snapshot, when its first rows would be granted. A job without
+// A job is converted (trainer/control/convert_job.go) by a warm start from its own last snapshot, when its first rows would be granted. A job without
 // new rows thus stays as it was stored. The conversion begins a new lineage, so the gate compares its versions with the champion as it
 // would those of a new job.
 //

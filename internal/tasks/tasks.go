@@ -17,10 +17,10 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/internal/tasks/recommend"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Code is the code of one task.
@@ -36,7 +36,7 @@ type FeatureInferrer interface {
 
 // A StatusReporter supplies the figures that take the place of the loss in a job's status, and notices about them.
 type StatusReporter interface {
-	Status(*tidemill.Spec, *progress.State) (*progress.AnomalyAlertStats, []wire.Notice)
+	Status(*tidemill.Spec, *progress.State) (*jobs.AnomalyAlertStats, []jobs.Notice)
 }
 
 // A Measurer supplies metrics that accompany the loss wherever answers are measured.
@@ -100,6 +100,6 @@ func HistoryCharts(m *history.Model) chart.TaskHistory {
 }
 
 // EvaluationCharts returns the charts of an evaluation that only some tasks have. label is the label's column.
-func EvaluationCharts(label string, d *evalmetrics.Diagnostics, reasons []progress.AlertReasonCount) []chart.Figure {
+func EvaluationCharts(label string, d *evalmetrics.Diagnostics, reasons []jobs.AlertReasonCount) []chart.Figure {
 	return slices.Concat(forecast.Figures(label, d.Tracks, d.TrackShare), anomaly.ReasonFigures(reasons, "the alerts on these rows"))
 }

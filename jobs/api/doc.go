@@ -1,6 +1,4 @@
-// Package api is the gRPC API for jobs: submit, watch, pause, finish, delete.
+// Package api is the client for jobs: it submits, watches, pauses and ends them through any node of a cluster.
 //
-// Every node serves it (Register, in grpc.go); a node whose trainer is not the leader forwards calls to the leader. A
-// Client (client.go) makes the calls. The protobuf messages mirror the Go types of the responses, and their fields have
-// the JSON names of those types (internal/net/protomap).
+// The requests and responses are the types of package jobs. The package links no engine and no part of a server.
 package api

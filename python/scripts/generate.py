@@ -17,10 +17,10 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent.parent
 SOURCES = {
-    "trainer": HERE.parent / "trainer" / "trainerpb" / "trainer.proto",
+    "trainer": HERE.parent / "internal" / "net" / "trainerpb" / "trainer.proto",
     "topics": HERE.parent / "internal" / "stream" / "topics" / "topicspb" / "topics.proto",
     "history": HERE.parent / "internal" / "quality" / "history" / "historypb" / "history.proto",
-    "judge": HERE.parent / "judge" / "judgepb" / "judge.proto",
+    "judge": HERE.parent / "trainer" / "judge" / "judgepb" / "judge.proto",
     "inference": HERE.parent / "serving" / "servingpb" / "inference.proto",
     "status": HERE / "proto" / "status.proto",
 }

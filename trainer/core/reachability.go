@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Placement follows reachability
@@ -51,7 +51,7 @@ func Within(leader string, workers map[string]int, ps []string, u Unreached) (w 
 	if len(links) == 0 {
 		return workers, ps, nil
 	}
-	p = slices.DeleteFunc(slices.Clone(ps), func(id string) bool { return u.areDisconnected(leader, id) || u.areDisconnected(id, wire.StoreNode) })
+	p = slices.DeleteFunc(slices.Clone(ps), func(id string) bool { return u.areDisconnected(leader, id) || u.areDisconnected(id, jobs.StoreNode) })
 	w = maps.Clone(workers)
 	maps.DeleteFunc(w, func(id string, _ int) bool { return u.areDisconnected(leader, id) })
 	if len(p) == 0 {
@@ -94,7 +94,7 @@ func (u Unreached) blockedPairs(leader string, workers map[string]int, ps []stri
 		for _, to := range all {
 			_, worker := workers[to]
 			server := slices.Contains(ps, to)
-			if from != to && (works && (server || to == leader) || serves && (worker || to == wire.StoreNode) || from == leader && (server || worker)) {
+			if from != to && (works && (server || to == leader) || serves && (worker || to == jobs.StoreNode) || from == leader && (server || worker)) {
 				out = append(out, Link{from, to})
 			}
 		}

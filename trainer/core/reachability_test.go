@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 func TestWithin(t *testing.T) {
@@ -26,8 +26,8 @@ func TestWithin(t *testing.T) {
 		{"a new machine and an old one", "2 3 4 8", "2 3 4 8", Unreached{"8": {"4"}, "4": {"8"}}, "2 3", "2 3 4 8", 2},
 		{"the leader misses a server", "a b", "p q", Unreached{"lead": {"q"}}, "a b", "p", 1},
 		{"a worker misses the leader", "a b", "p q", Unreached{"a": {"lead"}}, "b", "p q", 1},
-		{"a server misses the store", "a b", "p q", Unreached{"q": {wire.StoreNode}}, "a b", "p", 1},
-		{"all miss the store", "a", "p q", Unreached{"a": {wire.StoreNode}, "p": {wire.StoreNode}, "q": {wire.StoreNode}}, "a", "p q", 2},
+		{"a server misses the store", "a b", "p q", Unreached{"q": {jobs.StoreNode}}, "a b", "p", 1},
+		{"all miss the store", "a", "p q", Unreached{"a": {jobs.StoreNode}, "p": {jobs.StoreNode}, "q": {jobs.StoreNode}}, "a", "p q", 2},
 		{"nobody would be left", "a", "p", Unreached{"a": {"p"}}, "a", "p", 1},
 		{"others' troubles", "a b", "p q", Unreached{"serving": {"p"}, "a": {"serving"}}, "a b", "p q", 0},
 	} {

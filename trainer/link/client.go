@@ -12,9 +12,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/order"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // NewClient returns a worker's client of the trainer at the other end of conn. The caller still owns conn. The client

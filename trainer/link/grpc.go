@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // Limits on one message. They are far above the sizes that workers send.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // maxParcel is the size in bytes above which rows are not sent with their grant.

@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 // batchOf returns a batch with one column, and an offset for each kind: 0 is a row, 1 a gap, and 2 a skipped record.

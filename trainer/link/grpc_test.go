@@ -17,8 +17,8 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
+	"github.com/tidemill/tidemill/internal/net/trainerpb"
 	"github.com/tidemill/tidemill/internal/store/wire"
-	"github.com/tidemill/tidemill/trainer/trainerpb"
 )
 
 func check(t testing.TB, err error) {

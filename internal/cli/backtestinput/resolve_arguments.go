@@ -24,7 +24,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node/backtest"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Options holds the arguments and flags of a backtest that name its jobs and rows.
@@ -36,7 +36,7 @@ type Options struct {
 	Join   []string // values of --join
 	Format string   // format of the rows file, if its name implies none or the wrong one
 	Read   file.Options
-	Import jobs.Import // settings for model files
+	Import control.Import // settings for model files
 	Stdin  io.Reader
 
 	Target    connect.Target

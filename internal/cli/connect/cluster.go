@@ -11,15 +11,15 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs/api"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // Cluster is a connection to one node, through which commands reach the whole cluster.
 type Cluster struct {
 	Conn    *grpc.ClientConn
 	Addr    string
-	Jobs    *api.Client     // client of the job service; use it through CallWithRetry or CallJobService
+	Jobs    *control.Client // client of the job service; use it through CallWithRetry or CallJobService
 	Judge   judge.Service   // client of the judge; use it through CallWithRetry
 	History history.Service // client of the history service; use it through CallWithRetry or CallJobService
 
@@ -38,7 +38,7 @@ func (p *Target) Connect() (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Cluster{Conn: conn, Addr: addr, Jobs: api.NewClient(conn, UserName()), Judge: judge.NewClient(conn), History: history.NewClient(conn)}, nil
+	return &Cluster{Conn: conn, Addr: addr, Jobs: control.NewClient(conn, UserName()), Judge: judge.NewClient(conn), History: history.NewClient(conn)}, nil
 }
 
 // Close closes the connection.

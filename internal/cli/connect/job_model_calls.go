@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // Follow calls f with a job's current status and after each change, until f returns true or an error.

@@ -15,15 +15,16 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // Config holds the settings of a demo run.
@@ -199,7 +200,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 			return err
 		}
 		doc.Spec.Train.End = tidemill.Cut{int64(total)}
-		if err := withJobService(gctx, n, func(t *jobs.Service) error {
+		if err := withJobService(gctx, n, func(t *control.Service) error {
 			_, err := t.SubmitSpec(gctx, doc)
 			return err
 		}); err != nil {
@@ -262,7 +263,7 @@ func Run(ctx context.Context, cfg Config) (*Result, error) {
 const chunkRows = 20
 
 // withJobService waits until a trainer leads, and then calls f with its job service.
-func withJobService(ctx context.Context, n *node.Node, f func(*jobs.Service) error) error {
+func withJobService(ctx context.Context, n *node.Node, f func(*control.Service) error) error {
 	for {
 		if t := n.Jobs(); t != nil && t.Leads() {
 			return f(t)
@@ -453,6 +454,10 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 	if err != nil {
 		return nil, err
 	}
+	validation, err := t.Validation(ctx, r.model)
+	if err != nil {
+		return nil, err
+	}
 	j := n.Judge()
 	if j == nil {
 		return nil, errors.New("the judge has stopped")
@@ -471,8 +476,8 @@ func (r *demoRun) result(ctx context.Context, n *node.Node, start time.Time) (*R
 		FirstError: r.firstErr, Digest: st.Digest, Champion: st.Champion, Served: r.served,
 		GRPC: n.Info().GRPC, HTTP: n.Info().HTTP, RPC: n.Info().RPC,
 	}
-	if st.Validation != nil {
-		res.AccuracyAfter5000 = st.Validation.Since(5000).Accuracy
+	if validation != nil {
+		res.AccuracyAfter5000 = validation.Since(5000).Accuracy
 	}
 	wentLive := map[int64]float64{}
 	for _, e := range r.live {

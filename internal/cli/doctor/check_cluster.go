@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // builtIn is the earliest plausible time. A clock that shows an earlier time is wrong.
@@ -44,7 +44,7 @@ func (e *checker) checkCluster(ctx context.Context) {
 		return
 	}
 	defer conn.Close()
-	api := api.NewClient(conn, "doctor")
+	api := control.NewClient(conn, "doctor")
 	all, err := withTimeout(ctx, api.List)
 	switch {
 	case err == nil:
@@ -149,7 +149,7 @@ func (e *checker) checkRoles(members []wire.Session) {
 // checkConnectivity adds a finding for the pairs of members that cannot connect to each other.
 func (e *checker) checkConnectivity(members []wire.Session) {
 	for _, b := range jobrecord.UnreachableMemberPairs(members) {
-		if b.To == wire.StoreNode {
+		if b.To == jobs.StoreNode {
 			e.addFinding("network", Warn, "node %s (%s) cannot connect to the node that hosts the object store", "open its RPC port between the two machines; the first node's log has the address", b.From, b.FromAddr)
 			continue
 		}
@@ -166,7 +166,7 @@ func (e *checker) checkJob(j *jobs.Status) {
 	}
 	for _, p := range problems {
 		status := Warn
-		if p.Severity == wire.SeverityError {
+		if p.Severity == jobs.SeverityError {
 			status = Fail
 		}
 		e.addFinding(check, status, "%s", p.Remedy, p.What)

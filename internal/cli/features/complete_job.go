@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Features are inferred from the first rows of a file, within these limits.
@@ -86,7 +87,7 @@ func submitOffline(ctx context.Context, doc *spec.Document, text []byte, l *samp
 			return nil, err
 		}
 	}
-	offline, err := jobs.NewOffline(topic, store)
+	offline, err := control.NewOffline(topic, store)
 	if err != nil {
 		return nil, err
 	}

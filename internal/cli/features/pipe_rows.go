@@ -15,7 +15,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
-	"github.com/tidemill/tidemill/pipe"
+	"github.com/tidemill/tidemill/worker/pipe"
 )
 
 // writePipeRows writes the rows that a statement with INSERT INTO would append. It runs the pipe itself, so the two cannot differ.

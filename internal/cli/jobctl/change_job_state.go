@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // ChangeJobState pauses, resumes, finishes or cancels a job, and returns its status. Any other verb only returns the status. For resume, budget
@@ -15,15 +16,15 @@ import (
 func ChangeJobState(ctx context.Context, c *connect.Cluster, name, verb, budget string) (jobs.Status, error) {
 	call := c.Jobs.Get
 	switch verb {
-	case jobs.VerbPause:
+	case control.VerbPause:
 		call = c.Jobs.Pause
-	case jobs.VerbResume:
+	case control.VerbResume:
 		call = func(ctx context.Context, job string) (jobs.Status, error) {
 			return c.Jobs.Resume(ctx, job, budget)
 		}
-	case jobs.VerbFinish:
+	case control.VerbFinish:
 		call = c.Jobs.Finish
-	case jobs.VerbCancel:
+	case control.VerbCancel:
 		call = c.Jobs.Cancel
 	}
 	return connect.CallJobService(ctx, c, name, call)

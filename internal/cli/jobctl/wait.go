@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // WaitCondition is the state of a job that Wait waits for. Zero fields are ignored.

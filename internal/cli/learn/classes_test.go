@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/clitest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // lateClasses returns a table of texts with twelve classes. Half of them first appear, one after the other, in the last

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/sql"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // With --join, each table goes into a topic of its own, a pipe joins the events with them, and the job trains on the pipe's topic.
@@ -242,7 +243,7 @@ func (l *learnRun) deleteNewTopics(ctx context.Context, c *connect.Cluster, stre
 		}
 		var err error
 		if l.join != nil && name == l.Job.Topic {
-			_, err = c.Jobs.Delete(ctx, jobs.DeletesJob, name, false)
+			_, err = c.Jobs.Delete(ctx, control.DeletesJob, name, false)
 		}
 		if err = errors.Join(err, stream.Delete(ctx, name)); err != nil {
 			l.Console.Notef("topic %s could not be deleted: %v", name, err)

@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/internal/cli/tableload"
-	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // options returns the options for learning y from a file with the given text.
@@ -138,7 +138,7 @@ func TestRefusesBadOptionsBeforeStartingANode(t *testing.T) {
 func TestVerdict(t *testing.T) {
 	progressive := func(loss float64, served *tidemill.ServedLoss) Result {
 		r := Result{Served: served}
-		r.Status.Progress = progress.Report{Loss: loss, BaselineLoss: 0.6, PriorLoss: 0.6}
+		r.Status.Progress = jobs.Report{Loss: loss, BaselineLoss: 0.6, PriorLoss: 0.6}
 		return r
 	}
 	for want, r := range map[string]Result{

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Metrics measures predictions. The losses are as in tidemill.ServedLoss. A metric is null if it does not apply, or is not known.
@@ -32,7 +32,7 @@ func servedMetrics(s *tidemill.ServedLoss) (m Metrics) {
 }
 
 // progressiveMetrics returns the metrics of a report on a job of the given progress.Kind.
-func progressiveMetrics(kind string, p progress.Report) Metrics {
+func progressiveMetrics(kind string, p jobs.Report) Metrics {
 	m := Metrics{Loss: &p.Loss, ConstantLoss: &p.BaselineLoss}
 	switch kind {
 	case tidemill.Regression:

@@ -24,8 +24,8 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // Result is the outcome of Run, and the JSON output of the command learn.
@@ -51,10 +51,10 @@ type Result struct {
 
 	// Alerts, Incidents and Unusual are set for a job without a label, and cover the whole table. The two lists have the
 	// most unusual entries. Output names the table of scores.
-	Alerts    *progress.AnomalyAlertStats `json:"alerts,omitempty"`
-	Incidents []incident.Incident         `json:"incidents,omitempty"`
-	Unusual   []scan.UnusualRow           `json:"unusual,omitempty"`
-	Output    string                      `json:"output,omitempty"`
+	Alerts    *jobs.AnomalyAlertStats `json:"alerts,omitempty"`
+	Incidents []incident.Incident     `json:"incidents,omitempty"`
+	Unusual   []scan.UnusualRow       `json:"unusual,omitempty"`
+	Output    string                  `json:"output,omitempty"`
 
 	Status jobs.Status `json:"-"` // final status of the job
 	// Version is the champion, or the newest version if none serves. It is nil if the job made no version.

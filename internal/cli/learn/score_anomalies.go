@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/input"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/scan"
 	"github.com/tidemill/tidemill/jobs"
@@ -140,7 +139,7 @@ func (l *learnRun) addAlertCaveats(s *tidemill.Spec, r *Result) {
 		l.notes = append(l.notes, "the rows have no event time, so bursts cannot be found")
 	}
 	for _, p := range r.Status.Problems {
-		if p.Kind == wire.NoticeFull {
+		if p.Kind == jobs.NoticeFull {
 			l.notes = append(l.notes, p.What+". Leave out columns of ids with --ignore")
 		}
 	}

@@ -19,12 +19,12 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/text/colname"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // ImportOptions describes a model file to import.
 type ImportOptions struct {
-	jobs.Import
+	control.Import
 	Target connect.Target
 	Path   string // path of the model file
 	// CheckPath names a file of rows together with the predictions that the model's own library made for them. If it is
@@ -35,31 +35,31 @@ type ImportOptions struct {
 }
 
 // Import uploads a model file, and creates a version from it.
-func Import(ctx context.Context, opts ImportOptions) (jobs.Imported, error) {
+func Import(ctx context.Context, opts ImportOptions) (control.Imported, error) {
 	o, path := &opts.Import, opts.Path
 	data, err := input.ReadForeignModel(path)
 	if err != nil {
-		return jobs.Imported{}, err
+		return control.Imported{}, err
 	}
 	if err := modelkind.CheckReadableModel(data); err != nil { // reject an unreadable file before uploading it
-		return jobs.Imported{}, fmt.Errorf("%s: %w", path, err)
+		return control.Imported{}, fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := opts.Target.Connect()
 	if err != nil {
-		return jobs.Imported{}, err
+		return control.Imported{}, err
 	}
 	defer c.Close()
 	sums, err := jobctl.UploadModels(ctx, c, []jobfile.Model{{Name: o.File, Data: data}})
 	if err != nil {
-		return jobs.Imported{}, err
+		return control.Imported{}, err
 	}
 	o.Sum = sums[o.File]
 	if opts.CheckPath != "" {
 		if o.Check, err = encodeImportCheckRows(ctx, c, &opts); err != nil {
-			return jobs.Imported{}, err
+			return control.Imported{}, err
 		}
 	}
-	return connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.Imported, error) { return c.Jobs.Import(ctx, o) })
+	return connect.CallWithRetry(ctx, c, func(ctx context.Context) (control.Imported, error) { return c.Jobs.Import(ctx, o) })
 }
 
 // checkedRows is the number of rows that are read from the file of --check.
@@ -68,7 +68,7 @@ const checkedRows = 1000
 // encodeImportCheckRows encodes the first rows of a file. The model's inputs get the types that they have in the topic.
 func encodeImportCheckRows(ctx context.Context, c *connect.Cluster, imp *ImportOptions) ([]byte, error) {
 	o, name := &imp.Import, imp.CheckPath
-	preview, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (jobs.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
+	preview, err := connect.CallWithRetry(ctx, c, func(ctx context.Context) (control.ImportPreview, error) { return c.Jobs.PreviewImport(ctx, o, "") })
 	if err != nil {
 		return nil, err
 	}

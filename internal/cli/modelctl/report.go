@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/tasks"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Report holds the contents of a model's report.
@@ -130,7 +130,7 @@ func modelQualityOverTime(ctx context.Context, c *connect.Cluster, model string)
 		case j.Champion > 0:
 			serves = fmt.Sprintf("Version %d serves", j.Champion)
 		}
-		m.Now = jobs.Now(j)
+		m.Now = control.Now(j)
 		m.Learned, err = connect.CallWithRetry(ctx, c, func(ctx context.Context) (progress.Curve, error) {
 			return history.FetchLearningCurve(ctx, c.History, j.Job)
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/connect"
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // diagnoseNoServingVersion returns an error that explains why no version of a model serves, with a remedy. The error wraps

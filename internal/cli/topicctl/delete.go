@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/cli/connect"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // DeletedTopic describes a deleted topic.
@@ -69,7 +69,7 @@ func jobsTrainedOnTopic(ctx context.Context, p *connect.Target, topic string) (n
 	for _, j := range list {
 		over := tidemill.JobOver(j.State)
 		reads := j.Topic == topic
-		reads = reads || j.Pipe != nil && (j.Pipe.Labels == topic || slices.ContainsFunc(j.Pipe.Joins, func(s wire.JoinStatus) bool { return s.Topic == topic }))
+		reads = reads || j.Pipe != nil && (j.Pipe.Labels == topic || slices.ContainsFunc(j.Pipe.Joins, func(s jobs.JoinStatus) bool { return s.Topic == topic }))
 		if p := j.Pipe; p != nil && p.Into == topic && !over {
 			return nil, fmt.Errorf("pipe %s is %s and fills topic %s; cancel it first (tidemill job %s cancel): %w", j.Job, j.State, topic, j.Job, tidemill.ErrConflict)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // specForKafkaTopic returns a spec whose stream is the Kafka topic that the options describe, or nil if they set neither Kafka nor
@@ -44,7 +45,7 @@ func specForKafkaTopic(ctx context.Context, o *Options) (_ *tidemill.Spec, err e
 	if err != nil {
 		return nil, err
 	}
-	job, _, err := (&jobs.Submission{YAML: text, File: o.Job}).Draft()
+	job, _, err := control.Draft(&jobs.Submission{YAML: text, File: o.Job})
 	if err != nil {
 		return nil, err
 	}

@@ -7,8 +7,10 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
+	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // shards is the number of shards of a test's job. It is below the default, because a small snapshot costs about as much
@@ -39,7 +41,7 @@ func OnlyFirstAndLastVersions(s *tidemill.Spec) { s.Gate.Every = time.Hour }
 
 // Jobs returns the job service of the node's current session. It waits for one, because a node briefly has none after
 // losing its lease.
-func (s *System) Jobs() (j *jobs.Service) {
+func (s *System) Jobs() (j *control.Service) {
 	s.T.Helper()
 	s.Until("the node has a trainer", func() bool { j = s.Node.Jobs(); return j != nil })
 	return j
@@ -169,4 +171,11 @@ func (s *System) Manifest(job string) *snapshot.Manifest {
 		s.T.Fatalf("no manifest: %v", err)
 	}
 	return m
+}
+
+// Validation returns the state of a job's progressive validation.
+func (s *System) Validation(job string) *progress.State {
+	state, err := s.Jobs().Validation(s.Ctx, job)
+	s.check(state, err)
+	return state
 }

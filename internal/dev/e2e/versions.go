@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node/rebuild"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // Judge returns the judge of the node's current session. Like Jobs, it waits for one.

@@ -2,7 +2,7 @@ package gatebench
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // gateDriver passes versions and their per-row losses to a gate.Line, as the judge does in a cluster. It simulates a topic

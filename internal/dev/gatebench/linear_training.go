@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // linearTrainingPass is one pass of a linear model over a stream.

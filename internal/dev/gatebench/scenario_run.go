@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // ScenarioResult is the result of one situation. Its losses are measured with the true labels, which in an outage are

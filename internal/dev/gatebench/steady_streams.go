@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // SteadyStreamResult describes the gate's behaviour on one stationary stream.

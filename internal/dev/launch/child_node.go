@@ -14,7 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Command describes how to run a node as a child process.
@@ -39,7 +39,7 @@ type ChildNode struct {
 
 	mu   sync.Mutex
 	info node.Info
-	api  *api.Client // nil until the first request
+	api  *control.Client // nil until the first request
 }
 
 // StartChild starts a node's process. It does not wait until the node is ready. The caller must call Stop or Kill.
@@ -100,7 +100,7 @@ func (n *ChildNode) jobStatus(ctx context.Context, job string) (jobs.Status, err
 }
 
 // client returns a client of the node. Its connection is closed when the process ends.
-func (n *ChildNode) client() (*api.Client, error) {
+func (n *ChildNode) client() (*control.Client, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.api != nil {
@@ -114,6 +114,6 @@ func (n *ChildNode) client() (*api.Client, error) {
 		<-n.Done()
 		_ = conn.Close() // the other end is gone, so an error does not matter
 	}()
-	n.api = api.NewClient(conn, "")
+	n.api = control.NewClient(conn, "")
 	return n.api, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // freePort is the address that lets the system choose a loopback port.
@@ -90,8 +91,8 @@ func (n *InProcessNode) Ready(ctx context.Context) error {
 }
 
 // Leader waits until the node's trainer leads, and returns its job service.
-func (n *InProcessNode) Leader(ctx context.Context) (*jobs.Service, error) {
-	var s *jobs.Service
+func (n *InProcessNode) Leader(ctx context.Context) (*control.Service, error) {
+	var s *control.Service
 	err := n.poll(ctx, "its trainer led", func() (bool, error) {
 		s = n.Jobs()
 		return s != nil && s.Leads(), nil

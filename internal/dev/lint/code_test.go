@@ -21,7 +21,7 @@ var banned = []struct {
 	why       string
 }{
 	{"time", "Sleep", nil, false, "wait for a condition, a timer beside ctx.Done(), or testing/synctest"},
-	{"os", "Exit", []string{"cmd", "internal/dev/testreport", "internal/dev/fuzz", "internal/dev/gatebench/rules", "internal/dev/sim/mutants", "internal/dev/sim/schedules", "internal/model/engines/tensorflow/setup", "internal/store/snapshot/cloudblob/servers", "internal/model/engines/cuda/check", "examples"}, true, "return an error; main alone ends the process"},
+	{"os", "Exit", []string{"cmd", "internal/dev/testreport", "internal/dev/fuzz", "internal/dev/gatebench/rules", "internal/dev/sim/mutants", "internal/dev/sim/schedules", "internal/model/engines/tensorflow/setup", "internal/store/snapshot/cloudblob/servers", "internal/dev/cudacheck", "examples"}, true, "return an error; main alone ends the process"},
 	// The object store has its own protocol of commits, the check for damage moves folders, and the other two move a directory or a compiler's
 	// output into a cache.
 	{"os", "Rename", []string{"internal/store/snapshot/fileblob", "internal/stream/source/nats/integrity", "internal/model/engines/tensorflow/setup", "internal/model/engines/cuda/cudatest"}, true, "replace a file with internal/system/atomicfile, which syncs it"},
@@ -91,13 +91,13 @@ var ownLoops = map[string]string{
 	"internal/input/merged/span_fetcher.go":       "keeps one reader between requests for ranges",
 	"internal/input/merged/sequencer.go":          "may have no end, and needs the reader's stamps",
 	"internal/cli/tableload/append_to_topic.go":   "sizes each read to match a batch of the file that it compares",
-	"pipe/waiting_events.go":                      "needs the reader's arrival times, and may read beyond its range",
-	"pipe/windowed_reader.go":                     "wraps the reader of another topic",
+	"worker/pipe/waiting_events.go":               "needs the reader's arrival times, and may read beyond its range",
+	"worker/pipe/windowed_reader.go":              "wraps the reader of another topic",
 	"internal/input/tables/joined_topic.go":       "wraps the reader of another topic",
 }
 
 // followers lists the files that may open a reader because they follow a partition that is still growing.
-var followers = []string{"judge/internal/rows/follow_topic.go", "internal/input/tables/follower.go", "pipe/lane.go", "worker/partition_reader.go"}
+var followers = []string{"trainer/judge/internal/rows/follow_topic.go", "internal/input/tables/follower.go", "worker/pipe/lane.go", "worker/partition_reader.go"}
 
 // A loop that reads until a reader's position passes an offset overshoots where offsets have gaps. source.Scan clips the
 // last batch, so other code uses it. Tests and the drivers' conformance suite are exempt.

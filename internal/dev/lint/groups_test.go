@@ -17,7 +17,7 @@ var upward = []struct{ from, to, why string }{
 	{"stream/source/kafka", "input/used", "a record is bad only if a column that the job uses cannot be read, and expressions name columns"},
 	{"model/engines/native", "tasks/anomaly/detector", "every role compiles a model, so the driver must know each task's engine"},
 	{"model/engines/native", "tasks/recommend/mixture", "as for the detector"},
-	{"model/progress", "tasks/anomaly/detector", "the released jobs.Status exposes the causes of alerts through a method of progress.State"},
+	{"model/progress", "tasks/anomaly/detector", "the stored alerts name their causes by the detector's numbers"},
 }
 
 // rankOf returns the index of a folder's group, or -1.

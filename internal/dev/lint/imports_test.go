@@ -8,20 +8,21 @@ import (
 	"testing"
 )
 
-// roles lists the top-level folders that each implement one role of a node, such as the worker or the parameter server.
-var roles = []string{"ps", "worker", "trainer", "jobs", "judge", "pipe", "serving"}
+// roles lists the folders that each implement one role of a node, or a part that a role runs beside its main work. A part comes before
+// its role.
+var roles = []string{"ps", "worker/pipe", "worker", "trainer/control", "trainer/judge", "trainer", "serving"}
 
 // joiners lists the folders that may import the packages of several roles (worker, trainer and so on), because their
 // code connects those roles.
 var joiners = []string{
 	"cmd", "internal/cli", "bench", "internal/node", "internal/dev/sim", "internal/dev/e2e", "internal/dev/launch",
-	"internal/model/modeltest", "internal/model/inline",
+	"internal/dev/modeltest",
 }
 
 // roleOf returns the role that a folder belongs to, or "". The optimizers, the gate's rules and generated messages are
 // leaf packages that any package may import.
 func roleOf(dir string) string {
-	if dir == "ps/optim" || dir == "judge/gate" || strings.HasSuffix(dir, "pb") {
+	if dir == "ps/optim" || dir == "trainer/judge/gate" || strings.HasSuffix(dir, "pb") {
 		return ""
 	}
 	for _, r := range roles {
@@ -48,8 +49,8 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 			to := roleOf(dir)
 			switch from := roleOf(s.dir); {
 			case to == "" || to == from:
-			// The tests of jobs/api run a real trainer.
-			case s.dir == "jobs/api" && s.test:
+			// The tests of trainer/control run a real trainer and real pipes.
+			case s.dir == "trainer/control" && s.test:
 			case from != "":
 				t.Errorf("%s imports %s: role %s must not know role %s; declare what it calls, or put it in internal/store/wire", s.name, p, from, to)
 			case !underAny(s.dir, joiners):
@@ -67,10 +68,10 @@ func TestRolesDoNotKnowEachOther(t *testing.T) {
 // Only package judge imports the gate's policies, so a change to one policy touches one folder.
 func TestPoliciesStandAlone(t *testing.T) {
 	_, all := sources(t)
-	policies := []string{"judge/internal/line", "judge/internal/book"}
+	policies := []string{"trainer/judge/internal/line", "trainer/judge/internal/book"}
 	for _, s := range all {
 		for _, p := range s.imports {
-			if dir, ok := local(p); ok && under(s.dir, "judge/internal") && dir != s.dir && (dir == "judge" || slices.Contains(policies, dir)) {
+			if dir, ok := local(p); ok && under(s.dir, "trainer/judge/internal") && dir != s.dir && (dir == "trainer/judge" || slices.Contains(policies, dir)) {
 				t.Errorf("%s imports %s: only package judge may import a policy, and its parts must not import it", s.name, p)
 			}
 		}
@@ -168,26 +169,48 @@ func TestCoreIsLight(t *testing.T) {
 	}
 }
 
+// A program that submits and watches jobs must not compile a server.
+func TestClientIsSmall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("asks the go command")
+	}
+	cmd := exec.Command("go", "list", "-deps", "./jobs/api")
+	cmd.Dir = root
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var own []string
+	for _, p := range strings.Fields(string(out)) {
+		if dir, ok := local(p); ok {
+			own = append(own, dir)
+		}
+	}
+	if len(own) > 20 || slices.ContainsFunc(own, func(dir string) bool { return strings.Contains(dir, "engine") }) {
+		t.Errorf("the client compiles %d packages, and may have at most 20, without an engine: %v", len(own), own)
+	}
+}
+
 // pure lists the packages and files that only decide or compute, with their allowed imports. They use no clock,
 // randomness, I/O or concurrency. Simulation and replay rely on the same input giving the same output.
 var pure = []struct {
 	where   string // path of a folder or a file
 	imports []string
 }{
-	{"judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "internal/text/numtext", "internal/quality/logodds", "internal/quality/rarelabel"}},
+	{"trainer/judge/gate", []string{"fmt", "math", "slices", "sort", "strings", "errors", ".", "jobs", "internal/text/numtext", "internal/quality/logodds", "internal/quality/rarelabel"}},
 	{"internal/quality/logodds", []string{"cmp", "fmt", "math", "slices", "strconv", "strings", "internal/compute/metric"}},
 	{"internal/quality/rarelabel", nil},
 	// package time is used only for durations, not for the clock
 	{"internal/quality/columnstats", []string{"fmt", "slices", "strings", "time", "unicode", "github.com/apache/arrow-go/v18/arrow", "github.com/apache/arrow-go/v18/arrow/array", ".", "internal/text/numtext"}},
 	// Each role keeps its protocol state in a state machine, its core package, which only Step changes. The fields are
 	// unexported, so other packages cannot modify that state.
-	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "internal/stream/order", "internal/store/wire", "internal/rules/numerics"}},
+	{"trainer/core", []string{"cmp", "fmt", "maps", "slices", "strings", ".", "jobs", "internal/stream/order", "internal/store/wire", "internal/rules/numerics"}},
 	{"internal/rules/numerics", []string{"strings", "."}},
 	{"internal/stream/order", []string{"cmp", "encoding/binary", "fmt", "iter", "math", "slices", "."}},
 	{"internal/store/upgrade", []string{"cmp", "encoding/json", "fmt", "maps", "slices", "strings", "time", ".", "internal/rules/task"}},
 	{"worker/core", []string{"errors", "fmt", "slices", ".", "internal/store/wire"}},
 	{"ps/core", []string{"fmt", "maps", "slices", ".", "internal/store/wire"}},
-	{"pipe/core", []string{"fmt", "slices", "."}},
+	{"worker/pipe/core", []string{"fmt", "slices", "."}},
 	{"ps/optim", []string{"errors", "fmt", "math", "slices", ".", "internal/compute/kernel"}},
 	// the root package imports these two, so they import nothing from this module; unsafe is for prefetch addresses
 	{"internal/compute/kernel", []string{"fmt", "math", "math/bits", "unsafe", "golang.org/x/sys/cpu"}},
@@ -223,7 +246,7 @@ var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "g
 
 // elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{
-	"internal/net/oipclient/client.go": "the whole package is a client",
+	"internal/cli/oipclient/client.go": "the whole package is a client",
 	"internal/node/node.go":            "registers the object store's server",
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
-	"github.com/tidemill/tidemill/judge/gate"
 	trainercore "github.com/tidemill/tidemill/trainer/core"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // simJudge makes model versions from committed snapshots, and carries out the gate's decisions on them. It models both

@@ -12,11 +12,11 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
-// This file models how the judge stores the gate's outcomes (package judge/internal/record), and how the next judge
-// resumes from them (judge/restore_model_judge.go and judge/internal/line/stored_gate_state.go).
+// This file models how the judge stores the gate's outcomes (package trainer/judge/internal/record), and how the next judge
+// resumes from them (trainer/judge/restore_model_judge.go and trainer/judge/internal/line/stored_gate_state.go).
 
 // A judge loses its model after one stored decision in interruptEvery, because crashes rarely hit that moment.
 const interruptEvery = 12

@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
-// This file models how package judge/internal/line scores rows for the gate. The gate sees only the partitions that the
+// This file models how package trainer/judge/internal/line scores rows for the gate. The gate sees only the partitions that the
 // job started with.
 
 const (

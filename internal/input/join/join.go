@@ -24,7 +24,7 @@ import (
 // labels may lie behind an open transaction.
 //
 // If pipes bring the labels from Kafka, the label topic has been read to its end only when these pipes have reached the ends of their
-// sources. The join waits for that (pipe/kafka_outages.go) in each round. Waiting only once an outage is reported would mislabel the rows
+// sources. The join waits for that (worker/pipe/kafka_outages.go) in each round. Waiting only once an outage is reported would mislabel the rows
 // of its first seconds.
 //
 // The start of an outage looks like a normal gap. Rows therefore wait for two labels that follow their window, because one may have a wrong

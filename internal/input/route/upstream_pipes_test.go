@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // pipesAfterCopy returns a pipe that copies the topic "copy" from Kafka, and pipes that read its output in every way, or do not.
@@ -16,9 +17,9 @@ func pipesAfterCopy() []wire.PipeStatus {
 	kafka := tidemill.PipeStep{Kafka: &tidemill.KafkaSpec{}}
 	pipes := []wire.PipeStatus{
 		{Into: "copy", Topic: "copy", Step: kafka},
-		{Into: "second", Topic: "filtered", Joins: []wire.JoinStatus{{Topic: "copy"}}},
+		{Into: "second", Topic: "filtered", Joins: []jobs.JoinStatus{{Topic: "copy"}}},
 		{Into: "filtered", Topic: "copy"},
-		{Into: "joined", Topic: "events", Joins: []wire.JoinStatus{{Topic: "copy"}}},
+		{Into: "joined", Topic: "events", Joins: []jobs.JoinStatus{{Topic: "copy"}}},
 		{Into: "labelled", Topic: "events", Labels: "copy"},
 		{Into: "scored", Topic: "plan", ModelTopics: []string{"copy", "scored"}},
 		{Into: "namesake", Topic: "copy", Labels: "copy", LabelsInKafka: true, Step: kafka},

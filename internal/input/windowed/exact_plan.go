@@ -18,7 +18,7 @@ import (
 //
 // Summaries are merged and never subtracted, so a huge value leaves no rounding error behind when it leaves the frame.
 //
-// A row whose frame has lost rows never gets a partial value. The pipe rereads its source (pipe/very_late_rows.go), and then drops nothing
+// A row whose frame has lost rows never gets a partial value. The pipe rereads its source (worker/pipe/very_late_rows.go), and then drops nothing
 // until it has read as many rows again, so the cost stays linear. It cannot do so after 16,777,216 rows, with joins, or if the source has
 // deleted rows. It then leaves the row out, and pauses once these are more than 1,000 rows and 1 % of all.
 //

@@ -3,7 +3,6 @@ package progress
 import (
 	"cmp"
 	"encoding/binary"
-	"fmt"
 	"math"
 	"slices"
 
@@ -11,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
-	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file follows the alerts of a job without a label. The loss of its examples is 1 for an alert and otherwise 0, so a
@@ -48,8 +47,6 @@ const (
 	keptAlerts = 256
 	// The rate is measured on RecentExamples rows, or on as many as the budget gives expectedAlerts alerts.
 	expectedAlerts = 20
-	// A rate is far above the budget from this multiple on. Drifting streams reach 2 to 7 times the budget without an incident.
-	farAbove = 8
 	// uncountedRows is the number of rows for which a full table is reported after the last value that it had no room for.
 	uncountedRows = 100_000
 	// shownReasons is the number of the commonest reasons that are reported.
@@ -98,40 +95,20 @@ func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 	return l
 }
 
-// AnomalyAlertStats is the headline figure of a model without a label. Each row was scored just before the job counted it.
-type AnomalyAlertStats struct {
-	Alerts int64          `json:"alerts"` // number of alerts among the newest Rows rows
-	Rows   int64          `json:"rows"`
-	Budget tidemill.OneIn `json:"budget"`
-	// AllAlerts and AllIncidents cover all rows that the job has trained. A detector of format 1 has no incidents.
-	AllAlerts    int64 `json:"all_alerts"`
-	AllIncidents int64 `json:"all_incidents,omitempty"`
-	// Reasons counts the newest alerts, at most 256, by their largest reason. The commonest comes first.
-	Reasons []AlertReasonCount `json:"reasons,omitempty"`
-	// Full is true if a table has recently had no room for a value.
-	Full bool `json:"full,omitempty"`
-}
-
-// AlertReasonCount is the number of alerts with one largest reason.
-type AlertReasonCount struct {
-	detector.AlertCause
-	Alerts int64 `json:"alerts"`
-}
-
 // MostFrequentAlertReasons returns the most frequent reasons, the commonest first.
-func MostFrequentAlertReasons(counts map[detector.AlertCause]int64) (all []AlertReasonCount) {
+func MostFrequentAlertReasons(counts map[jobs.AlertCause]int64) (all []jobs.AlertReasonCount) {
 	for cause, n := range counts {
-		all = append(all, AlertReasonCount{cause, n})
+		all = append(all, jobs.AlertReasonCount{cause, n})
 	}
-	slices.SortFunc(all, func(a, b AlertReasonCount) int {
+	slices.SortFunc(all, func(a, b jobs.AlertReasonCount) int {
 		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.AlertCause.String(), b.AlertCause.String()))
 	})
 	return all[:min(len(all), shownReasons)]
 }
 
 // RecentAnomalyAlerts returns the recent alerts of a job without a label. s may be nil if the job has not trained yet.
-func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
-	out := &AnomalyAlertStats{Budget: job.Anomalies.Alerts}
+func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *jobs.AnomalyAlertStats {
+	out := &jobs.AnomalyAlertStats{Budget: job.Anomalies.Alerts}
 	if s == nil {
 		return out
 	}
@@ -145,7 +122,7 @@ func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
 	case len(log) == keptAlerts: // earlier alerts are not known
 		out.Rows = min(out.Rows, n-log[0].example+1)
 	}
-	counts := map[detector.AlertCause]int64{}
+	counts := map[jobs.AlertCause]int64{}
 	for _, a := range log {
 		if s.incidents == nil && a.example > n-out.Rows {
 			out.Alerts++
@@ -156,40 +133,6 @@ func (s *State) RecentAnomalyAlerts(job *tidemill.Spec) *AnomalyAlertStats {
 	}
 	out.Reasons, out.Full = MostFrequentAlertReasons(counts), s.log.uncounted > 0 && n-s.log.uncounted < uncountedRows
 	return out
-}
-
-// ShareOfRows returns the share of the rows that were alerts.
-func (a *AnomalyAlertStats) ShareOfRows() float64 { return float64(a.Alerts) / float64(max(1, a.Rows)) }
-
-// FormatAlertRate formats a share of rows in the form of a budget.
-func FormatAlertRate(share float64) string {
-	switch {
-	case share <= 0:
-		return "none"
-	case share > 0.1:
-		return "1 in " + numtext.Rounded(1/share, 2)
-	case share < 1e-9:
-		return "under 1 in 10⁹"
-	}
-	return "1 in " + numtext.Count(int64(math.Round(1/share)))
-}
-
-// String returns the figure as all commands print it.
-func (a *AnomalyAlertStats) String() string {
-	return fmt.Sprintf("%s, budget %s, on the newest %s rows", FormatAlertRate(a.ShareOfRows()), FormatAlertRate(a.Budget.Share()), numtext.Count(a.Rows))
-}
-
-// HighRateWarning returns a warning if the rate of alerts is far above the budget, and otherwise "".
-func (a *AnomalyAlertStats) HighRateWarning() string {
-	const least = 10 // fewer alerts may be chance
-	if a.Alerts < least || a.ShareOfRows() < min(farAbove*a.Budget.Share(), (1+a.Budget.Share())/2) {
-		return ""
-	}
-	what := "alerts are far above their budget: " + a.String()
-	if len(a.Reasons) > 0 {
-		what += ". The commonest reason is " + a.Reasons[0].AlertCause.String()
-	}
-	return what
 }
 
 // listsAlerts reports whether the State has an alertLog.

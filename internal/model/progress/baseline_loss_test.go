@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/model/progress"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // The baseline of progressive validation is the gate's, which learns the labels one by one.
@@ -41,7 +42,7 @@ func TestBaselineIsThatOfTheGate(t *testing.T) {
 			t.Fatal(err)
 		}
 		losses := predict.NewEmptyBaseline(job, nil).Losses(labels, nil, 0)
-		for _, report := range []progress.Report{state.Total(), state.Recent(recent)} {
+		for _, report := range []jobs.Report{state.Total(), state.Recent(recent)} {
 			want := 0.0
 			for _, loss := range losses[rows-report.Examples:] {
 				want += float64(loss) / float64(report.Examples)

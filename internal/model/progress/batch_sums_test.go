@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 func specWithLabel(labelType string) *tidemill.Spec {
@@ -50,7 +51,7 @@ func TestBatchSumsAgreeWithRows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, got := range []Report{sums.Total(), sums.Since(0)} {
+		for _, got := range []jobs.Report{sums.Total(), sums.Since(0)} {
 			want := rows.Total()
 			for i := 1; i < reflect.TypeOf(want).NumField(); i++ {
 				if a, b := reflect.ValueOf(got).Field(i).Float(), reflect.ValueOf(want).Field(i).Float(); math.Abs(a-b) > 1e-9*max(1, b) || got.Examples != want.Examples {

@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Detecting divergence
@@ -34,7 +35,7 @@ const (
 // ModelQualityWarning returns a warning, with a remedy, if a job's model has diverged or is worse than the constant baseline. recent
 // holds its metrics on the newest rows, and bad its counts of bad rows by cause. It returns "" if the model is fine or
 // there are too few rows to judge.
-func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) string {
+func ModelQualityWarning(s *tidemill.Spec, recent jobs.Report, bad map[string]int64) string {
 	what, u := "", LossUnit(s)
 	share := recent.Loss / recent.BaselineLoss
 	// The RMSE says little about a model that is trained for another loss. A median at most doubles the squared error of the mean.
@@ -66,7 +67,7 @@ func ModelQualityWarning(s *tidemill.Spec, recent Report, bad map[string]int64) 
 }
 
 // objectiveAdvice returns the cause and a remedy if a graph may be trained for another loss than the job judges it by, and otherwise "".
-func objectiveAdvice(s *tidemill.Spec, recent Report) string {
+func objectiveAdvice(s *tidemill.Spec, recent jobs.Report) string {
 	const ranksWell, offBy = 0.6, 1.25
 	a := &s.Architecture
 	isOff := recent.Calibration > offBy || recent.Calibration < 1/offBy

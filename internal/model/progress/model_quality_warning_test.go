@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Ailing warns if a model does not learn, and names the setting to change. Too few rows, or rows with bad data, cause
@@ -16,19 +17,19 @@ func TestAiling(t *testing.T) {
 	auto := &tidemill.Spec{Architecture: tidemill.Architecture{Kind: tidemill.Auto}}
 	graph := &tidemill.Spec{Label: tidemill.LabelSpec{Column: "y"}, Architecture: tidemill.Architecture{Kind: tidemill.Graph}}
 	quantile := &tidemill.Spec{Label: tidemill.LabelSpec{Column: "y", Type: tidemill.Regression}, Architecture: tidemill.Architecture{Kind: tidemill.Graph, Loss: "quantile"}}
-	report := func(n int64, loss float64) Report {
-		return Report{Examples: n, Loss: loss, BaselineLoss: 1, PriorLoss: 1}
+	report := func(n int64, loss float64) jobs.Report {
+		return jobs.Report{Examples: n, Loss: loss, BaselineLoss: 1, PriorLoss: 1}
 	}
 	for name, c := range map[string]struct {
 		spec   *tidemill.Spec
-		recent Report
+		recent jobs.Report
 		bad    map[string]int64
 		want   []string // expected parts of the warning; empty if no warning is expected
 	}{
 		"learns":         {s, report(5000, 0.9), nil, nil},
 		"a quantile":     {quantile, report(5000, 9), nil, nil},
 		"odd rows":       {graph, report(5000, 0.9), map[string]int64{tidemill.BadGradient: 20}, []string{"division by 0"}},
-		"uncalibrated":   {graph, Report{Examples: 5000, Loss: 4, BaselineLoss: 1, PriorLoss: 1, AUC: 0.8, Calibration: 9}, nil, []string{"not calibrated", "class_weight"}},
+		"uncalibrated":   {graph, jobs.Report{Examples: 5000, Loss: 4, BaselineLoss: 1, PriorLoss: 1, AUC: 0.8, Calibration: 9}, nil, []string{"not calibrated", "class_weight"}},
 		"noise":          {s, report(5000, 1.01), nil, nil},
 		"few rows":       {s, report(500, 9), nil, nil},
 		"bad rows":       {s, report(500, 0.9), map[string]int64{tidemill.BadGradient: 20, tidemill.BadLabel: 40}, nil},

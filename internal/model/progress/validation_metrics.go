@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/kernel"
 	"github.com/tidemill/tidemill/internal/compute/metric"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 const (
@@ -254,33 +255,11 @@ func (s *State) Prior(outputs int) []float32 {
 	return p
 }
 
-// A Report summarizes progressive validation. All fields except Examples are weighted. Fields that do not apply to the
-// label type are zero.
-type Report struct {
-	Examples         int64   `json:"examples"`
-	Loss             float64 `json:"loss"`
-	BaselineLoss     float64 `json:"baseline_loss"`
-	PriorLoss        float64 `json:"prior_loss"`         // loss of the constant that fits these examples best in hindsight
-	NE               float64 `json:"normalized_entropy"` // normalized entropy, Loss / PriorLoss (He et al., ADKDD 2014)
-	AUC              float64 `json:"auc"`
-	Accuracy         float64 `json:"accuracy"`
-	NoChangeAccuracy float64 `json:"no_change_accuracy"`
-	Calibration      float64 `json:"calibration"` // sum of the scores divided by the sum of the labels
-}
-
-// Ratio returns Loss as a share of BaselineLoss, or 0 if the baseline makes no error.
-func (r Report) Ratio() float64 {
-	if r.BaselineLoss <= 0 {
-		return 0
-	}
-	return r.Loss / r.BaselineLoss
-}
-
 // Total returns the report on all examples.
-func (s *State) Total() Report { return s.reportFromSums(&s.total, &s.total) }
+func (s *State) Total() jobs.Report { return s.reportFromSums(&s.total, &s.total) }
 
 // Since returns the report on the examples from offset first on. first is rounded up to a window boundary.
-func (s *State) Since(first int64) Report {
+func (s *State) Since(first int64) jobs.Report {
 	var t MetricSums
 	for k := int((first + s.width - 1) / s.width); k < len(s.windows); k++ {
 		t.merge(&s.windows[k])
@@ -289,7 +268,7 @@ func (s *State) Since(first int64) Report {
 }
 
 // Recent returns the report on the newest windows that together hold at least n examples.
-func (s *State) Recent(n int64) Report {
+func (s *State) Recent(n int64) jobs.Report {
 	var t MetricSums
 	for k := len(s.windows) - 1; k >= 0 && t.N < n; k-- {
 		t.merge(&s.windows[k])
@@ -298,8 +277,8 @@ func (s *State) Recent(n int64) Report {
 }
 
 // reportFromSums returns the report on the examples of t. upTo holds the sums of these examples and of all before them.
-func (s *State) reportFromSums(t, upTo *MetricSums) Report {
-	r := Report{Examples: t.N}
+func (s *State) reportFromSums(t, upTo *MetricSums) jobs.Report {
+	r := jobs.Report{Examples: t.N}
 	n := t.Weight
 	if n == 0 {
 		return r

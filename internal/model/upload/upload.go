@@ -23,12 +23,12 @@ import (
 	"github.com/tidemill/tidemill/internal/model/modelkind"
 	"github.com/tidemill/tidemill/internal/store/registry"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Limits on uploads of graph files.
 const (
-	PartBytes  = 1 << 20 // maximum size of a streamed chunk
-	maxUploads = 2       // maximum number of files in memory
+	maxUploads = 2 // maximum number of files in memory
 	maxRecent  = 64
 )
 
@@ -99,8 +99,8 @@ func (d *Desk) Take(ctx context.Context, graph, file string, size int64, next fu
 		if err != nil {
 			return err
 		}
-		if len(piece) > PartBytes || int64(len(whole)+len(piece)) > size {
-			return tidemill.Invalid("graph file %s has more than the %d bytes that were announced, or pieces of more than %d", "send the file again", file, size, PartBytes)
+		if len(piece) > jobs.PartBytes || int64(len(whole)+len(piece)) > size {
+			return tidemill.Invalid("graph file %s has more than the %d bytes that were announced, or pieces of more than %d", "send the file again", file, size, jobs.PartBytes)
 		}
 		whole = append(whole, piece...)
 	}

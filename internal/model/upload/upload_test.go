@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // newDesk returns a Desk with an in-memory store and no jobs.
@@ -57,7 +58,7 @@ func take(ctx context.Context, d *Desk, data []byte, file string) (string, error
 		if len(data) == 0 {
 			return nil, io.EOF
 		}
-		piece := data[:min(PartBytes, len(data))]
+		piece := data[:min(jobs.PartBytes, len(data))]
 		data = data[len(piece):]
 		return piece, nil
 	})
@@ -66,7 +67,7 @@ func take(ctx context.Context, d *Desk, data []byte, file string) (string, error
 // A file that is not a graph is received in full and then rejected. The error names the file, and nothing is stored.
 func TestUploadRefuses(t *testing.T) {
 	d := newDesk(t)
-	graph, err := take(t.Context(), d, make([]byte, 2*PartBytes+5), "long.graph")
+	graph, err := take(t.Context(), d, make([]byte, 2*jobs.PartBytes+5), "long.graph")
 	if !errors.Is(err, tidemill.ErrInvalid) || !strings.Contains(err.Error(), "long.graph") {
 		t.Errorf("error %v", err)
 	}

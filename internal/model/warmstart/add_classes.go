@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file handles a new spec that appends classes. All values of the old classes are carried over, and those of the
@@ -31,7 +32,7 @@ func AddClasses(ctx context.Context, b *blob.Bucket, m *snapshot.Manifest, to *m
 	}
 	out := *m
 	out.Release = tidemill.Release
-	out.Ancestor = &snapshot.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples}
+	out.Ancestor = &jobs.Ancestor{Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest.String(), Examples: m.Examples}
 	if m.Ancestor != nil {
 		out.Ancestor.Retired, out.Ancestor.Lines = m.Ancestor.Retired, m.Ancestor.Lines
 	}
@@ -47,12 +48,12 @@ func (p *Plan) addClasses() {
 	added := b.Label.Classes[len(a.Label.Classes):]
 	switch {
 	case a.Architecture.Kind == tidemill.Graph || b.Architecture.Kind == tidemill.Graph:
-		p.addDecision(Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
+		p.addDecision(jobs.Refused, "label", "the classes %q are new, and a graph has a fixed number of outputs; train it from the start", added)
 	case p.from.Solves() && p.holdsLabelsBackDifferently():
-		p.addDecision(Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay, changes its kind, or starts from a snapshot of an earlier release; change one, and then the other")
+		p.addDecision(jobs.Refused, "label", "architecture auto cannot add classes while it gains or loses label.delay, changes its kind, or starts from a snapshot of an earlier release; change one, and then the other")
 	default:
 		p.oldClasses = len(a.Label.Classes)
-		p.addDecision(Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)
+		p.addDecision(jobs.Initialised, "new classes", "%q are appended to the %d existing classes, which keep their positions", added, p.oldClasses)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // groupBytes is the approximate number of snapshot bytes held in memory at a time.
@@ -523,8 +524,8 @@ func withoutJSONMember(data []byte, name string) ([]byte, error) {
 func (p *Plan) Manifest(m *snapshot.Manifest, parts []snapshot.Part) *snapshot.Manifest {
 	out := &snapshot.Manifest{
 		Format: snapshot.Format, Model: p.to.Spec.Model,
-		Ancestor: &snapshot.Ancestor{
-			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest, Examples: m.Examples, Retired: p.RemovedFeatures(),
+		Ancestor: &jobs.Ancestor{
+			Job: m.Job, Lineage: m.Lineage, Snapshot: m.Number, SpecHash: m.SpecHash, Digest: m.Digest.String(), Examples: m.Examples, Retired: p.RemovedFeatures(),
 		},
 		StreamTopic: p.topic, StreamIdentity: p.identity, Cut: p.Begin(), Round: m.Round, Examples: m.Examples,
 		SpecHash: p.to.Spec.Hash(), Spec: *p.to.Spec, Profile: m.Profile,

@@ -230,7 +230,7 @@ func TestWriteSame(t *testing.T) {
 		if out.Examples != examples || out.Round != 17 || out.WatermarkMS != 55 || out.Metrics["loss"] != 0.5 || !slices.Equal(out.Cut, m.Cut) {
 			r.Fatalf("manifest %+v", out)
 		}
-		if a := out.Ancestor; a == nil || a.Job != "old" || a.Snapshot != 3 || a.Digest != m.Digest || a.Lineage != "line" {
+		if a := out.Ancestor; a == nil || a.Job != "old" || a.Snapshot != 3 || a.Digest != m.Digest.String() || a.Lineage != "line" {
 			r.Fatalf("ancestor %+v", a)
 		}
 	})

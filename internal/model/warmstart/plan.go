@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Warm starts
@@ -35,34 +36,6 @@ import (
 //   - Tagging rows with their feature. It costs four bytes per row for a rare operation, and crosses belong to several features.
 //   - Rescaling FTRL's z. That needs the history wherever L1 holds a weight at zero.
 
-// Values of Item.Action.
-const (
-	Carried     = "carried"
-	Initialised = "initialised" // the item starts with initial values, as in a new job
-	Dropped     = "dropped"
-	Refused     = "refused" // the specs are incompatible; Item.Why gives the reason and a remedy
-)
-
-// Item describes how a warm start treats one part of the job's state.
-type Item struct {
-	What   string `json:"what"` // name of the part, such as "feature price", "tensor dense" or "sparse optimizer"
-	Action string `json:"action"`
-	// Trained is set if the action discards learned state.
-	Trained bool   `json:"trained,omitempty"`
-	Why     string `json:"why,omitempty"`
-}
-
-func (i Item) String() string {
-	action := i.Action
-	if action == Carried {
-		action = "carried over"
-	}
-	if i.Why == "" {
-		return i.What + ": " + action
-	}
-	return i.What + ": " + action + ", " + i.Why
-}
-
 // Source is the snapshot that a job starts from.
 type Source struct {
 	Model    *model.Model
@@ -70,7 +43,7 @@ type Source struct {
 	Identity string // identity of the topic, which changes if the topic is recreated
 	Cut      tidemill.Cut
 	// Retired are features of earlier specs whose rows may still be in the tables.
-	Retired []snapshot.RetiredFeature
+	Retired []jobs.RetiredFeature
 }
 
 // TargetJob describes the new job.
@@ -92,7 +65,7 @@ type TargetJob struct {
 // Plan describes how each part of the snapshot is treated. It depends only on the arguments of New.
 type Plan struct {
 	// Items is sorted by action: refused, dropped, initialised, carried.
-	Items []Item `json:"items"`
+	Items []jobs.Item `json:"items"`
 
 	from, to     *model.Model
 	topic        string
@@ -110,7 +83,7 @@ type Plan struct {
 	delayChanged bool            // whether exactly one of the two jobs has a label delay
 	oldClasses   int             // old number of classes if classes are added, and otherwise 0
 	places       map[int][]int   // new position of each weight in a row, for each old table whose rows grow with the classes
-	retired      []snapshot.RetiredFeature
+	retired      []jobs.RetiredFeature
 	windowCarryOverPlan
 }
 
@@ -134,8 +107,8 @@ func New(from Source, to TargetJob) *Plan {
 	p.planOptimizerState()
 	p.planAveragedWeights()
 	p.planMetrics()
-	order := map[string]int{Refused: 0, Dropped: 1, Initialised: 2, Carried: 3}
-	slices.SortStableFunc(p.Items, func(a, b Item) int { return order[a.Action] - order[b.Action] })
+	order := map[string]int{jobs.Refused: 0, jobs.Dropped: 1, jobs.Initialised: 2, jobs.Carried: 3}
+	slices.SortStableFunc(p.Items, func(a, b jobs.Item) int { return order[a.Action] - order[b.Action] })
 	return p
 }
 
@@ -146,11 +119,11 @@ func (p *Plan) Begin() tidemill.Cut { return p.begin.Clone() }
 func (p *Plan) ContinuesSameStream() bool { return p.sameStream }
 
 // RemovedFeatures returns the features that the new spec lacks, but whose rows may remain in the tables.
-func (p *Plan) RemovedFeatures() []snapshot.RetiredFeature { return slices.Clone(p.retired) }
+func (p *Plan) RemovedFeatures() []jobs.RetiredFeature { return slices.Clone(p.retired) }
 
 // DecisionsWithAction returns the items that have the given action.
-func (p *Plan) DecisionsWithAction(action string) []Item {
-	var out []Item
+func (p *Plan) DecisionsWithAction(action string) []jobs.Item {
+	var out []jobs.Item
 	for _, i := range p.Items {
 		if i.Action == action {
 			out = append(out, i)
@@ -160,12 +133,12 @@ func (p *Plan) DecisionsWithAction(action string) []Item {
 }
 
 // Losses returns the items that the user must confirm: discarded learned state, and rows that will never be trained on.
-func (p *Plan) Losses() []Item { return p.DecisionsWithAction(Dropped) }
+func (p *Plan) Losses() []jobs.Item { return p.DecisionsWithAction(jobs.Dropped) }
 
 // Err returns an error that wraps tidemill.ErrInvalid and lists the refused items, or nil if there are none.
 func (p *Plan) Err() error {
 	var lines []string
-	for _, i := range p.DecisionsWithAction(Refused) {
+	for _, i := range p.DecisionsWithAction(jobs.Refused) {
 		lines = append(lines, i.What+": "+i.Why)
 	}
 	if len(lines) == 0 {
@@ -175,12 +148,12 @@ func (p *Plan) Err() error {
 }
 
 func (p *Plan) addDecision(action, what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, jobs.Item{What: what, Action: action, Why: fmt.Sprintf(why, args...)})
 }
 
 // addDiscardDecision adds an item to the plan that tells the user that some learned state is discarded.
 func (p *Plan) addDiscardDecision(what, why string, args ...any) {
-	p.Items = append(p.Items, Item{What: what, Action: Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
+	p.Items = append(p.Items, jobs.Item{What: what, Action: jobs.Dropped, Trained: true, Why: fmt.Sprintf(why, args...)})
 }
 
 // planStartPosition decides where the new job begins to read.
@@ -193,11 +166,11 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 			why = fmt.Sprintf("topic %s was recreated after the snapshot", to.Topic)
 		}
 		if !to.Says {
-			p.addDecision(Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
+			p.addDecision(jobs.Refused, what, "%s; say with stream.from where to begin, earliest or latest", why)
 			return
 		}
 		p.planSwitch(from, to)
-		p.addDecision(Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
+		p.addDecision(jobs.Initialised, what, "%s; training begins at offsets %v", why, []int64(p.begin))
 		return
 	}
 	p.history = from.Model.Spec.Stream.History
@@ -206,12 +179,12 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 		p.begin = append(p.begin, to.First[i]) // partitions added after the snapshot start at their first row
 	}
 	if len(p.begin) > len(to.First) {
-		p.addDecision(Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
+		p.addDecision(jobs.Refused, what, "the snapshot has %d partitions and the topic %d", len(from.Cut), len(to.First))
 		return
 	}
 	for i, o := range p.begin {
 		if o > to.Next[i] {
-			p.addDecision(Refused, what, "partition %d ends at %d, before the snapshot's %d: rows were lost", i, to.Next[i], o)
+			p.addDecision(jobs.Refused, what, "partition %d ends at %d, before the snapshot's %d: rows were lost", i, to.Next[i], o)
 			return
 		}
 		at, why := max(o, to.First[i]), "the stream no longer holds them"
@@ -222,20 +195,20 @@ func (p *Plan) planStartPosition(from Source, to TargetJob) {
 			}
 		}
 		if at < o {
-			p.addDecision(Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
+			p.addDecision(jobs.Refused, what, "stream.offsets begins partition %d at %d, but the snapshot includes the rows before %d: rows would be trained twice; leave stream.offsets out", i, at, o)
 			return
 		}
 		if at > o {
-			p.addDecision(Dropped, fmt.Sprintf("rows of partition %d", i), "offsets %d to %d follow the snapshot and are never trained: %s", o, at-1, why)
+			p.addDecision(jobs.Dropped, fmt.Sprintf("rows of partition %d", i), "offsets %d to %d follow the snapshot and are never trained: %s", o, at-1, why)
 		}
 		p.begin[i] = at
 	}
-	p.addDecision(Carried, what, "training resumes at offsets %v", []int64(p.begin))
+	p.addDecision(jobs.Carried, what, "training resumes at offsets %v", []int64(p.begin))
 }
 
 // planFeatures decides whether each feature's learned state is carried over, by comparing the feature's meaning in the two
 // specs.
-func (p *Plan) planFeatures(retired []snapshot.RetiredFeature) {
+func (p *Plan) planFeatures(retired []jobs.RetiredFeature) {
 	was, err := feature.Definitions(p.from.Spec, windowed.ExtendSchema(p.from.Spec, p.from.Schema))
 	if err == nil {
 		var now []feature.Definition
@@ -245,7 +218,7 @@ func (p *Plan) planFeatures(retired []snapshot.RetiredFeature) {
 		}
 	}
 	if err != nil { // not expected, because both specs have already compiled
-		p.addDecision(Refused, "features", "%v", err)
+		p.addDecision(jobs.Refused, "features", "%v", err)
 	}
 }
 
@@ -256,12 +229,12 @@ func (p *Plan) planScoreColumns() {
 	now := expr.FileHashesByColumn(p.to.Spec)
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if old, ok := was[name]; ok && !slices.Equal(old, now[name]) {
-			p.addDecision(Carried, "column "+name, "its scores now come from a different model file")
+			p.addDecision(jobs.Carried, "column "+name, "its scores now come from a different model file")
 		}
 	}
 }
 
-func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot.RetiredFeature) {
+func (p *Plan) compareFeatures(was, now []feature.Definition, retired []jobs.RetiredFeature) {
 	find := func(list []feature.Definition, name string) *feature.Definition {
 		for i := range list {
 			if list[i].Name == name {
@@ -276,26 +249,26 @@ func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot
 		what := "feature " + f.Name
 		old := find(was, f.Name)
 		if old == nil {
-			k := slices.IndexFunc(retired, func(r snapshot.RetiredFeature) bool { return r.Name == f.Name })
+			k := slices.IndexFunc(retired, func(r jobs.RetiredFeature) bool { return r.Name == f.Name })
 			if k < 0 || f.Dense {
-				p.addDecision(Initialised, what, "the snapshot lacks it")
+				p.addDecision(jobs.Initialised, what, "the snapshot lacks it")
 				continue
 			}
 			if d := feature.DefinitionFromStored(f.Name, retired[k].Means).DescribeDifference(*f); d != "" {
-				p.addDecision(Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
+				p.addDecision(jobs.Refused, what, "an earlier spec had a feature of this name, whose rows are still in the tables: %s; %s", d, rename)
 				continue
 			}
-			p.addDecision(Carried, what, "an earlier spec had it, and its rows are still there")
+			p.addDecision(jobs.Carried, what, "an earlier spec had it, and its rows are still there")
 			continue
 		}
 		if d := old.DescribeDifference(*f); d != "" {
-			p.addDecision(Refused, what, "%s; %s", d, rename)
+			p.addDecision(jobs.Refused, what, "%s; %s", d, rename)
 			continue
 		}
 		if old.Window != f.Window {
-			p.addDecision(Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
+			p.addDecision(jobs.Carried, what, "it was a %s and is a %s; its weights are kept", old.Window, f.Window)
 			if f.Learns != "" && !p.from.Solves() {
-				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
+				p.addDecision(jobs.Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 			continue
 		}
@@ -303,18 +276,18 @@ func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot
 		if old.Merges != f.Merges {
 			why = "its values keep their ids, but different values are now merged or left out"
 		}
-		p.addDecision(Carried, what, "%s", why)
+		p.addDecision(jobs.Carried, what, "%s", why)
 		switch {
 		case old.Learns == "" && f.Learns == "":
 		case old.Learns == f.Learns && old.Merges == f.Merges:
 			p.same[f.Name] = true
-			p.addDecision(Carried, "transform of "+f.Name, "%s", f.Learns)
+			p.addDecision(jobs.Carried, "transform of "+f.Name, "%s", f.Learns)
 		default:
 			if old.Learns != "" {
 				p.addDiscardDecision("transform of "+f.Name, "it learned %s", old.Learns)
 			}
 			if f.Learns != "" {
-				p.addDecision(Initialised, "transform of "+f.Name, "%s", f.Learns)
+				p.addDecision(jobs.Initialised, "transform of "+f.Name, "%s", f.Learns)
 			}
 		}
 	}
@@ -327,7 +300,7 @@ func (p *Plan) compareFeatures(was, now []feature.Definition, retired []snapshot
 			continue
 		}
 		p.addDiscardDecision("feature "+f.Name, "it is not in the new spec; its rows stay in the tables, unused")
-		p.retired = append(p.retired, snapshot.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
+		p.retired = append(p.retired, jobs.RetiredFeature{Name: f.Name, Means: slices.Clone(f.Means)})
 	}
 	for _, r := range retired {
 		if find(now, r.Name) == nil {
@@ -343,7 +316,7 @@ func (p *Plan) planEngineState() {
 	}
 	const what = "learned column state"
 	if was := max(1, p.from.Spec.Train.Negatives); was != max(1, p.to.Spec.Train.Negatives) {
-		p.addDecision(Refused, "train.negatives", "architecture auto has counted the labels in a sample of %s negatives; keep that rate, or train it from the start", was)
+		p.addDecision(jobs.Refused, "train.negatives", "architecture auto has counted the labels in a sample of %s negatives; keep that rate, or train it from the start", was)
 		return
 	}
 	a, b := p.from.Plan.Shape(), p.to.Plan.Shape()
@@ -361,12 +334,12 @@ func (p *Plan) planEngineState() {
 		if differ == nil {
 			differ = append(differ, "has them in another order")
 		}
-		p.addDecision(Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
+		p.addDecision(jobs.Refused, what, "architecture %s fits all columns together, and this job %s; train it from the start, or use the snapshot's features: %s",
 			p.to.Spec.Architecture.Kind, strings.Join(differ, " and "), strings.Join(was, ", "))
 		return
 	}
 	p.keepLearned = true
-	p.addDecision(Carried, what, "")
+	p.addDecision(jobs.Carried, what, "")
 	p.delayChanged = p.from.Spec.Label.Delay.IsZero() != p.to.Spec.Label.Delay.IsZero()
 }
 
@@ -409,7 +382,7 @@ func (p *Plan) planTableCarryOver() {
 		}
 		t := p.to.Layout.Tables[p.tables[i]]
 		if p.places[i] = p.oldToNewPositionsInRow(i); t.Dim != old.Dim && !p.needsRowConversion(i) && p.places[i] == nil && !p.holdsItemNames() {
-			p.addDecision(Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
+			p.addDecision(jobs.Refused, what, "its rows had %d values and would have %d; keep architecture.dim and the classes, or train from the start", old.Dim, t.Dim)
 			continue
 		}
 		var notes []string
@@ -431,11 +404,11 @@ func (p *Plan) planTableCarryOver() {
 		if p.shardCount(p.from) != p.shardCount(p.to) && old.MaxRows > 0 {
 			notes = append(notes, "the overflow row of each full shard is dropped with the shard")
 		}
-		p.addDecision(Carried, what, "%s", strings.Join(notes, "; "))
+		p.addDecision(jobs.Carried, what, "%s", strings.Join(notes, "; "))
 	}
 	for _, t := range p.to.Layout.Tables {
 		if t.Lasts == 0 && !slices.ContainsFunc(p.from.Layout.Tables, func(o snapshot.TableLayout) bool { return o.Name == t.Name }) {
-			p.addDecision(Initialised, "table "+t.Name, "the snapshot lacks it")
+			p.addDecision(jobs.Initialised, "table "+t.Name, "the snapshot lacks it")
 		}
 	}
 }
@@ -458,7 +431,7 @@ func (p *Plan) planOptimizerState() {
 			if oldRule != newRule {
 				why = "its state is kept; the new parameters apply from now on"
 			}
-			p.addDecision(Carried, what, "%s", why)
+			p.addDecision(jobs.Carried, what, "%s", why)
 			return true
 		case a.Kind == b.Kind:
 			if a.Kind != tidemill.FTRL {
@@ -470,7 +443,7 @@ func (p *Plan) planOptimizerState() {
 		case state > 0:
 			p.addDiscardDecision(what+" state", "the optimizer was %s and is %s; the weights are kept", a.Kind, b.Kind)
 		default:
-			p.addDecision(Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
+			p.addDecision(jobs.Initialised, what, "it was %s, which keeps no state, and is %s", a.Kind, b.Kind)
 		}
 		return false
 	}
@@ -525,24 +498,24 @@ func (p *Plan) planAveragedWeights() {
 	switch {
 	case a == nil && b == nil:
 	case a == nil:
-		p.addDecision(Initialised, what, "they start equal to the current weights")
+		p.addDecision(jobs.Initialised, what, "they start equal to the current weights")
 	case b == nil:
 		p.addDiscardDecision(what, "the new spec has no averaging, so the plain weights are served")
 	case *a == *b:
-		p.addDecision(Carried, what, "")
+		p.addDecision(jobs.Carried, what, "")
 	default:
-		p.addDecision(Carried, what, "averaged up to the snapshot with decay %s, then %s", numtext.Exact(a.Decay), numtext.Exact(b.Decay))
+		p.addDecision(jobs.Carried, what, "averaged up to the snapshot with decay %s, then %s", numtext.Exact(a.Decay), numtext.Exact(b.Decay))
 	}
 }
 
 // planMetrics decides whether the progressive validation metrics and the watermark are carried over.
 func (p *Plan) planMetrics() {
 	if !p.sameStream {
-		p.addDecision(Initialised, "progressive metrics", "they were measured on a different stream")
+		p.addDecision(jobs.Initialised, "progressive metrics", "they were measured on a different stream")
 		return
 	}
-	p.addDecision(Carried, "progressive metrics", "")
+	p.addDecision(jobs.Carried, "progressive metrics", "")
 	if p.from.Spec.Time.Column != p.to.Spec.Time.Column {
-		p.addDecision(Initialised, "watermark", "the time column has changed")
+		p.addDecision(jobs.Initialised, "watermark", "the time column has changed")
 	}
 }

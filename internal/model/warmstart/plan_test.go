@@ -10,7 +10,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/model"
-	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 var schema = arrow.NewSchema([]arrow.Field{
@@ -76,7 +76,7 @@ func target(m *model.Model) TargetJob {
 func TestSameSpec(t *testing.T) {
 	p := New(source(compile(t, base())), target(compile(t, base())))
 	for _, i := range p.Items {
-		if i.Action != Carried || i.Trained || i.Why != "" && strings.Contains(i.Why, "other") {
+		if i.Action != jobs.Carried || i.Trained || i.Why != "" && strings.Contains(i.Why, "other") {
 			t.Errorf("%v", i)
 		}
 	}
@@ -90,7 +90,7 @@ func TestSameSpec(t *testing.T) {
 type rule struct {
 	name   string
 	change func(s *tidemill.Spec, from *Source, to *TargetJob)
-	want   []Item // expected items; each Why is matched as a substring
+	want   []jobs.Item // expected items; each Why is matched as a substring
 }
 
 func at(s *tidemill.Spec, name string) *tidemill.FeatureSpec {
@@ -107,104 +107,104 @@ func only(f func(*tidemill.Spec)) func(*tidemill.Spec, *Source, *TargetJob) {
 }
 
 func rules() []rule {
-	gone := func(what string) Item { return Item{what, Dropped, true, ""} }
-	fresh := func(what string) Item { return Item{what, Initialised, false, ""} }
-	no := func(what, why string) Item { return Item{what, Refused, false, why} }
-	yes := func(what, why string) Item { return Item{what, Carried, false, why} }
-	left := func(what, why string) Item { return Item{what, Dropped, false, why} }
+	gone := func(what string) jobs.Item { return jobs.Item{what, jobs.Dropped, true, ""} }
+	fresh := func(what string) jobs.Item { return jobs.Item{what, jobs.Initialised, false, ""} }
+	no := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Refused, false, why} }
+	yes := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Carried, false, why} }
+	left := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Dropped, false, why} }
 	return []rule{
 		// Changes to features.
-		{"hash buckets", only(func(s *tidemill.Spec) { at(s, "item").Hash.Buckets = 200 }), []Item{no("feature item", "hash into 100 buckets before, hash into 200 buckets now")}},
-		{"column", only(func(s *tidemill.Spec) { at(s, "user").Column = "tags" }), []Item{no("feature user", "column user of text before, column tags of text now")}},
-		{"column of another type", only(func(s *tidemill.Spec) { at(s, "user").Column = "item" }), []Item{no("feature user", "column item of numbers now")}},
-		{"bucket edges", only(func(s *tidemill.Spec) { at(s, "bucket").Bucketize.Edges = []float64{1, 2.5, 3} }), []Item{no("feature bucket", "3 bucket edges from 1 to 3")}},
-		{"clip", only(func(s *tidemill.Spec) { at(s, "bucket").Clip = []float64{0, 8} }), []Item{no("feature bucket", "clip: [0, 9] before, clip: [0, 8] now")}},
-		{"log1p", only(func(s *tidemill.Spec) { at(s, "score").Log1p = true }), []Item{no("feature score", "log1p now")}},
-		{"impute", only(func(s *tidemill.Spec) { x := 3.0; at(s, "score").Impute = &x }), []Item{no("feature score", "impute: 0 before, impute: 3 now")}},
-		{"standardize", only(func(s *tidemill.Spec) { at(s, "age").Standardize = nil }), []Item{no("feature age", "standardize before")}},
-		{"role", only(func(s *tidemill.Spec) { at(s, "score").Bucketize = &tidemill.Bucketize{Edges: []float64{1}} }), []Item{
+		{"hash buckets", only(func(s *tidemill.Spec) { at(s, "item").Hash.Buckets = 200 }), []jobs.Item{no("feature item", "hash into 100 buckets before, hash into 200 buckets now")}},
+		{"column", only(func(s *tidemill.Spec) { at(s, "user").Column = "tags" }), []jobs.Item{no("feature user", "column user of text before, column tags of text now")}},
+		{"column of another type", only(func(s *tidemill.Spec) { at(s, "user").Column = "item" }), []jobs.Item{no("feature user", "column item of numbers now")}},
+		{"bucket edges", only(func(s *tidemill.Spec) { at(s, "bucket").Bucketize.Edges = []float64{1, 2.5, 3} }), []jobs.Item{no("feature bucket", "3 bucket edges from 1 to 3")}},
+		{"clip", only(func(s *tidemill.Spec) { at(s, "bucket").Clip = []float64{0, 8} }), []jobs.Item{no("feature bucket", "clip: [0, 9] before, clip: [0, 8] now")}},
+		{"log1p", only(func(s *tidemill.Spec) { at(s, "score").Log1p = true }), []jobs.Item{no("feature score", "log1p now")}},
+		{"impute", only(func(s *tidemill.Spec) { x := 3.0; at(s, "score").Impute = &x }), []jobs.Item{no("feature score", "impute: 0 before, impute: 3 now")}},
+		{"standardize", only(func(s *tidemill.Spec) { at(s, "age").Standardize = nil }), []jobs.Item{no("feature age", "standardize before")}},
+		{"role", only(func(s *tidemill.Spec) { at(s, "score").Bucketize = &tidemill.Bucketize{Edges: []float64{1}} }), []jobs.Item{
 			no("feature score", "was a dense number and becomes categories"),
 			yes("tensor dense", "1 carried, 0 initialised, 1 gone"), yes("tensor hidden1", "15 carried, 2 initialised, 1 gone")}},
 		{"learned to fixed edges", only(func(s *tidemill.Spec) { at(s, "quantile").Bucketize = &tidemill.Bucketize{Edges: []float64{1}} }),
-			[]Item{no("feature quantile", "learned buckets before, 1 bucket edges")}},
+			[]jobs.Item{no("feature quantile", "learned buckets before, 1 bucket edges")}},
 		{"cross", only(func(s *tidemill.Spec) {
 			s.Features[9].Name = "user_x_bucket"
 			s.Features[9].Cross = []string{"item", "bucket"}
 		}),
-			[]Item{no("feature user_x_bucket", "cross of user and bucket before, cross of item and bucket now")}},
-		{"vocabulary", only(func(s *tidemill.Spec) { at(s, "word").Vocabulary.Values = []string{"a", "b", "c"} }), []Item{yes("feature word", "keep their ids")}},
-		{"multi-hot", only(func(s *tidemill.Spec) { at(s, "tags").MultiHot.Max = 3 }), []Item{yes("feature tags", "keep their ids")}},
-		{"quantiles", only(func(s *tidemill.Spec) { at(s, "quantile").Bucketize.Quantiles = 5 }), []Item{gone("transform of quantile"), fresh("transform of quantile")}},
-		{"learned vocabulary", only(func(s *tidemill.Spec) { at(s, "learned").Vocabulary.MaxSize = 5 }), []Item{gone("transform of learned"), fresh("transform of learned")}},
-		{"feature removed", only(func(s *tidemill.Spec) { s.Features = s.Features[1:9] }), []Item{
+			[]jobs.Item{no("feature user_x_bucket", "cross of user and bucket before, cross of item and bucket now")}},
+		{"vocabulary", only(func(s *tidemill.Spec) { at(s, "word").Vocabulary.Values = []string{"a", "b", "c"} }), []jobs.Item{yes("feature word", "keep their ids")}},
+		{"multi-hot", only(func(s *tidemill.Spec) { at(s, "tags").MultiHot.Max = 3 }), []jobs.Item{yes("feature tags", "keep their ids")}},
+		{"quantiles", only(func(s *tidemill.Spec) { at(s, "quantile").Bucketize.Quantiles = 5 }), []jobs.Item{gone("transform of quantile"), fresh("transform of quantile")}},
+		{"learned vocabulary", only(func(s *tidemill.Spec) { at(s, "learned").Vocabulary.MaxSize = 5 }), []jobs.Item{gone("transform of learned"), fresh("transform of learned")}},
+		{"feature removed", only(func(s *tidemill.Spec) { s.Features = s.Features[1:9] }), []jobs.Item{
 			gone("feature user"), gone("feature user_x_bucket"), yes("tensor hidden1", "14 carried, 0 initialised, 2 gone")}},
-		{"number removed", only(func(s *tidemill.Spec) { s.Features = append(s.Features[:8:8], s.Features[9]) }), []Item{
+		{"number removed", only(func(s *tidemill.Spec) { s.Features = append(s.Features[:8:8], s.Features[9]) }), []jobs.Item{
 			gone("feature score"), yes("tensor dense", "1 carried, 0 initialised, 1 gone"), yes("tensor hidden1", "15 carried, 0 initialised, 1 gone")}},
 		{"features added", only(func(s *tidemill.Spec) {
 			s.Features = append([]tidemill.FeatureSpec{{Name: "price", Column: "price"}, {Name: "id", Column: "item", Hash: &tidemill.HashSpec{}}}, s.Features...)
-		}), []Item{
+		}), []jobs.Item{
 			fresh("feature price"), fresh("feature id"),
 			yes("tensor dense", "2 carried, 1 initialised, 0 gone"), yes("tensor hidden1", "16 carried, 3 initialised, 0 gone")}},
-		{"order of features", only(func(s *tidemill.Spec) { s.Features[7], s.Features[8] = s.Features[8], s.Features[7] }), []Item{
+		{"order of features", only(func(s *tidemill.Spec) { s.Features[7], s.Features[8] = s.Features[8], s.Features[7] }), []jobs.Item{
 			yes("tensor dense", "2 carried, 0 initialised, 0 gone"), yes("tensor hidden1", "16 carried")}},
 		{"a retired name with another meaning", func(s *tidemill.Spec, from *Source, _ *TargetJob) {
 			s.Features = append(s.Features, tidemill.FeatureSpec{Name: "city", Column: "item", Hash: &tidemill.HashSpec{}})
-			from.Retired = []snapshot.RetiredFeature{{Name: "city", Means: []string{"column city of text"}}}
-		}, []Item{no("feature city", "an earlier spec had a feature of this name"), yes("tensor hidden1", "16 carried, 2 initialised, 0 gone")}},
+			from.Retired = []jobs.RetiredFeature{{Name: "city", Means: []string{"column city of text"}}}
+		}, []jobs.Item{no("feature city", "an earlier spec had a feature of this name"), yes("tensor hidden1", "16 carried, 2 initialised, 0 gone")}},
 
 		// Changes to the architecture.
-		{"dim", only(func(s *tidemill.Spec) { s.Architecture.Dim = 4 }), []Item{
+		{"dim", only(func(s *tidemill.Spec) { s.Architecture.Dim = 4 }), []jobs.Item{
 			no("table embeddings", "its rows had 2 values and would have 4"), yes("tensor hidden1", "")}},
-		{"hidden", only(func(s *tidemill.Spec) { s.Architecture.Hidden = []int{4} }), []Item{
+		{"hidden", only(func(s *tidemill.Spec) { s.Architecture.Hidden = []int{4} }), []jobs.Item{
 			gone("tensor hidden1"), fresh("tensor hidden1"), gone("tensor hidden1_bias"), fresh("tensor hidden1_bias"), gone("tensor head"), fresh("tensor head")}},
-		{"another layer", only(func(s *tidemill.Spec) { s.Architecture.Hidden = []int{3, 3} }), []Item{
+		{"another layer", only(func(s *tidemill.Spec) { s.Architecture.Hidden = []int{3, 3} }), []jobs.Item{
 			fresh("tensor hidden2"), fresh("tensor hidden2_bias")}},
-		{"architecture", only(func(s *tidemill.Spec) { s.Architecture = tidemill.Architecture{Kind: tidemill.Logistic} }), []Item{
+		{"architecture", only(func(s *tidemill.Spec) { s.Architecture = tidemill.Architecture{Kind: tidemill.Logistic} }), []jobs.Item{
 			gone("table wide"), gone("table embeddings"), fresh("table weights"), gone("tensor hidden1"), gone("tensor hidden1_bias"), gone("tensor head")}},
-		{"seed", only(func(s *tidemill.Spec) { s.Seed = 9 }), []Item{yes("table wide", "begin with other values"), yes("table embeddings", "begin with other values")}},
-		{"max rows", only(func(s *tidemill.Spec) { s.Train.MaxRows = 10 }), []Item{yes("table wide", "no row is admitted"), yes("table embeddings", "no row is admitted")}},
-		{"shards", only(func(s *tidemill.Spec) { s.Shards = 3 }), []Item{yes("table wide", "dropped with the shard"), yes("table embeddings", "dropped with the shard")}},
+		{"seed", only(func(s *tidemill.Spec) { s.Seed = 9 }), []jobs.Item{yes("table wide", "begin with other values"), yes("table embeddings", "begin with other values")}},
+		{"max rows", only(func(s *tidemill.Spec) { s.Train.MaxRows = 10 }), []jobs.Item{yes("table wide", "no row is admitted"), yes("table embeddings", "no row is admitted")}},
+		{"shards", only(func(s *tidemill.Spec) { s.Shards = 3 }), []jobs.Item{yes("table wide", "dropped with the shard"), yes("table embeddings", "dropped with the shard")}},
 
 		// Changes to the label.
-		{"label type", only(func(s *tidemill.Spec) { s.Label = tidemill.LabelSpec{Column: "label", Type: tidemill.Regression} }), []Item{no("label", "its type was binary and is regression")}},
-		{"label column", only(func(s *tidemill.Spec) { s.Label.Column = "other_label" }), []Item{no("label", "its column was label")}},
-		{"label values", only(func(s *tidemill.Spec) { s.Label.Positive = []string{"2"} }), []Item{no("label", "other values are positive")}},
-		{"loss", only(func(s *tidemill.Spec) { s.Architecture.Loss = "squared" }), []Item{no("label", "the loss was logistic and is squared")}},
+		{"label type", only(func(s *tidemill.Spec) { s.Label = tidemill.LabelSpec{Column: "label", Type: tidemill.Regression} }), []jobs.Item{no("label", "its type was binary and is regression")}},
+		{"label column", only(func(s *tidemill.Spec) { s.Label.Column = "other_label" }), []jobs.Item{no("label", "its column was label")}},
+		{"label values", only(func(s *tidemill.Spec) { s.Label.Positive = []string{"2"} }), []jobs.Item{no("label", "other values are positive")}},
+		{"loss", only(func(s *tidemill.Spec) { s.Architecture.Loss = "squared" }), []jobs.Item{no("label", "the loss was logistic and is squared")}},
 
 		// Changes to optimizers.
-		{"learning rate", only(func(s *tidemill.Spec) { s.Optimizer.Dense.LR = 0.5 }), []Item{yes("dense optimizer", "new parameters apply")}},
-		{"FTRL's alpha", only(func(s *tidemill.Spec) { s.Optimizer.Sparse.Alpha = 0.2 }), []Item{gone("sparse optimizer state")}},
+		{"learning rate", only(func(s *tidemill.Spec) { s.Optimizer.Dense.LR = 0.5 }), []jobs.Item{yes("dense optimizer", "new parameters apply")}},
+		{"FTRL's alpha", only(func(s *tidemill.Spec) { s.Optimizer.Sparse.Alpha = 0.2 }), []jobs.Item{gone("sparse optimizer state")}},
 		{"a table's own optimizer", only(func(s *tidemill.Spec) {
 			s.Optimizer.Tables = map[string]tidemill.OptimizerChoice{"wide": {Kind: tidemill.Adagrad}}
-		}), []Item{gone("optimizer of table wide state"), yes("optimizer of table embeddings", "")}},
+		}), []jobs.Item{gone("optimizer of table wide state"), yes("optimizer of table embeddings", "")}},
 		{"FTRL's schedule", only(func(s *tidemill.Spec) { s.Optimizer.Sparse.Schedule = &tidemill.Schedule{Kind: "warmup", Warmup: 5} }), nil},
 		{"optimizers", only(func(s *tidemill.Spec) {
 			s.Optimizer.Sparse, s.Optimizer.Dense = tidemill.OptimizerChoice{Kind: tidemill.Adagrad}, tidemill.OptimizerChoice{Kind: tidemill.SGD}
-		}), []Item{gone("sparse optimizer state"), gone("dense optimizer state")}},
-		{"no averages", only(func(s *tidemill.Spec) { s.Optimizer.Average = nil }), []Item{gone("averaged weights")}},
-		{"decay", only(func(s *tidemill.Spec) { s.Optimizer.Average = &tidemill.AverageSpec{Decay: 0.5} }), []Item{yes("averaged weights", "with decay 0.9, then 0.5")}},
+		}), []jobs.Item{gone("sparse optimizer state"), gone("dense optimizer state")}},
+		{"no averages", only(func(s *tidemill.Spec) { s.Optimizer.Average = nil }), []jobs.Item{gone("averaged weights")}},
+		{"decay", only(func(s *tidemill.Spec) { s.Optimizer.Average = &tidemill.AverageSpec{Decay: 0.5} }), []jobs.Item{yes("averaged weights", "with decay 0.9, then 0.5")}},
 
 		// Changes to the stream.
-		{"time column", only(func(s *tidemill.Spec) { s.Time.Column = "" }), []Item{fresh("watermark")}},
-		{"another stream", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Topic = "u" }, []Item{fresh("position"), fresh("progressive metrics")}},
-		{"made again", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Identity = "two" }, []Item{fresh("position"), fresh("progressive metrics")}},
-		{"another stream, not said", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Topic, to.Says = "u", false }, []Item{no("position", "say with stream.from"), fresh("progressive metrics")}},
-		{"offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Offsets = true }, []Item{no("position", "stream.offsets begins partition 0 at 5, but the snapshot includes the rows before 10: rows would be trained twice")}},
+		{"time column", only(func(s *tidemill.Spec) { s.Time.Column = "" }), []jobs.Item{fresh("watermark")}},
+		{"another stream", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Topic = "u" }, []jobs.Item{fresh("position"), fresh("progressive metrics")}},
+		{"made again", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Identity = "two" }, []jobs.Item{fresh("position"), fresh("progressive metrics")}},
+		{"another stream, not said", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Topic, to.Says = "u", false }, []jobs.Item{no("position", "say with stream.from"), fresh("progressive metrics")}},
+		{"offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Offsets = true }, []jobs.Item{no("position", "stream.offsets begins partition 0 at 5, but the snapshot includes the rows before 10: rows would be trained twice")}},
 		{"the cut as offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Offsets, to.Begin = true, tidemill.Cut{10, 20} }, nil},
-		{"later offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Offsets, to.Begin = true, tidemill.Cut{12, 20} }, []Item{
+		{"later offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Offsets, to.Begin = true, tidemill.Cut{12, 20} }, []jobs.Item{
 			left("rows of partition 0", "offsets 10 to 11 follow the snapshot and are never trained: stream.offsets leaves them out"), yes("position", "resumes at offsets [12 20]")}},
-		{"rows dropped", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.First = tidemill.Cut{5, 30} }, []Item{
+		{"rows dropped", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.First = tidemill.Cut{5, 30} }, []jobs.Item{
 			left("rows of partition 1", "offsets 20 to 29 follow the snapshot and are never trained: the stream no longer holds them"), yes("position", "resumes at offsets [10 30]")}},
 		{"rows dropped, and offsets", func(_ *tidemill.Spec, _ *Source, to *TargetJob) {
 			to.First, to.Offsets, to.Begin = tidemill.Cut{5, 30}, true, tidemill.Cut{10, 30}
-		}, []Item{left("rows of partition 1", "the stream no longer holds them"), yes("position", "resumes at offsets [10 30]")}},
-		{"rows lost", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Next = tidemill.Cut{9, 100} }, []Item{no("position", "partition 0 ends at 9, before the snapshot's 10")}},
+		}, []jobs.Item{left("rows of partition 1", "the stream no longer holds them"), yes("position", "resumes at offsets [10 30]")}},
+		{"rows lost", func(_ *tidemill.Spec, _ *Source, to *TargetJob) { to.Next = tidemill.Cut{9, 100} }, []jobs.Item{no("position", "partition 0 ends at 9, before the snapshot's 10")}},
 		{"fewer partitions", func(_ *tidemill.Spec, _ *Source, to *TargetJob) {
 			to.First, to.Next = tidemill.Cut{5}, tidemill.Cut{100}
-		}, []Item{no("position", "2 partitions and the topic 1")}},
+		}, []jobs.Item{no("position", "2 partitions and the topic 1")}},
 		{"partitions added", func(_ *tidemill.Spec, _ *Source, to *TargetJob) {
 			to.First, to.Next = tidemill.Cut{5, 5, 7}, tidemill.Cut{100, 100, 100}
-		}, []Item{yes("position", "resumes at offsets [10 20 7]")}},
+		}, []jobs.Item{yes("position", "resumes at offsets [10 20 7]")}},
 	}
 }
 
@@ -219,7 +219,7 @@ func TestRules(t *testing.T) {
 			p := New(from, to)
 			left := slices.Clone(p.Items)
 			for _, w := range r.want {
-				i := slices.IndexFunc(left, func(i Item) bool {
+				i := slices.IndexFunc(left, func(i jobs.Item) bool {
 					return i.What == w.What && i.Action == w.Action && i.Trained == w.Trained && strings.Contains(i.Why, w.Why)
 				})
 				if i < 0 {
@@ -229,15 +229,15 @@ func TestRules(t *testing.T) {
 				left = slices.Delete(left, i, i+1)
 			}
 			for _, i := range left {
-				if i.Action != Carried || i.Trained {
+				if i.Action != jobs.Carried || i.Trained {
 					t.Errorf("also: %+v", i)
 				}
 			}
-			if refused := len(p.DecisionsWithAction(Refused)) > 0; refused != (p.Err() != nil) {
+			if refused := len(p.DecisionsWithAction(jobs.Refused)) > 0; refused != (p.Err() != nil) {
 				t.Errorf("refused %v, error %v", refused, p.Err())
 			}
-			order := []string{Refused, Dropped, Initialised, Carried}
-			if !slices.IsSortedFunc(p.Items, func(a, b Item) int { return slices.Index(order, a.Action) - slices.Index(order, b.Action) }) {
+			order := []string{jobs.Refused, jobs.Dropped, jobs.Initialised, jobs.Carried}
+			if !slices.IsSortedFunc(p.Items, func(a, b jobs.Item) int { return slices.Index(order, a.Action) - slices.Index(order, b.Action) }) {
 				t.Errorf("order %v", p.Items)
 			}
 		})

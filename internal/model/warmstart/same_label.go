@@ -12,6 +12,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // checkSameLabel compares the labels of the old and the new job, to check that both predict the same target.
@@ -28,37 +29,37 @@ func (p *Plan) checkSameLabel() {
 		return s.Architecture.Loss
 	}
 	if a.Label.Delay != b.Label.Delay {
-		p.addDecision(Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
+		p.addDecision(jobs.Carried, "label.delay", "it was %s and is %s", a.Label.Delay, b.Label.Delay)
 	}
 	switch {
 	case task.Label.In(a) != task.Label.In(b):
-		p.addDecision(Refused, what, "only one of the two jobs has a label; %s", remedy)
+		p.addDecision(jobs.Refused, what, "only one of the two jobs has a label; %s", remedy)
 	case !task.Label.In(a) && task.Of(a) != task.Of(b):
-		p.addDecision(Refused, what, "the two jobs have different tasks; %s", remedy)
+		p.addDecision(jobs.Refused, what, "the two jobs have different tasks; %s", remedy)
 	case recommends && a.Recommend.Column != b.Recommend.Column:
-		p.addDecision(Refused, "recommend.column", "it was %s and is %s; %s", a.Recommend.Column, b.Recommend.Column, remedy)
+		p.addDecision(jobs.Refused, "recommend.column", "it was %s and is %s; %s", a.Recommend.Column, b.Recommend.Column, remedy)
 	case recommends && a.Recommend.Type != b.Recommend.Type && b.Recommend.Type != tidemill.ItemsText:
-		p.addDecision(Refused, "recommend.type", "it was %s and is %s, which cannot hold all learned items; %s", a.Recommend.Type, b.Recommend.Type, remedy)
+		p.addDecision(jobs.Refused, "recommend.type", "it was %s and is %s, which cannot hold all learned items; %s", a.Recommend.Type, b.Recommend.Type, remedy)
 	case recommends && task.MaxItemBytes(b) < task.MaxItemBytes(a):
-		p.addDecision(Refused, "max_bytes of "+task.HistoryColumn, "it was %d and is %d, which cannot hold all learned items; keep it or raise it", task.MaxItemBytes(a), task.MaxItemBytes(b))
+		p.addDecision(jobs.Refused, "max_bytes of "+task.HistoryColumn, "it was %d and is %d, which cannot hold all learned items; keep it or raise it", task.MaxItemBytes(a), task.MaxItemBytes(b))
 	case task.ValueCounts.In(a) && a.Seed != b.Seed:
-		p.addDecision(Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
+		p.addDecision(jobs.Refused, "seed", "it was %d and is %d, and decides which columns are counted together; keep it as it was", a.Seed, b.Seed)
 	case a.Label.Type != b.Label.Type:
-		p.addDecision(Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
+		p.addDecision(jobs.Refused, what, "its type was %s and is %s; %s", a.Label.Type, b.Label.Type, remedy)
 	case a.Label.Column != b.Label.Column:
-		p.addDecision(Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
+		p.addDecision(jobs.Refused, what, "its column was %s and is %s; %s", a.Label.Column, b.Label.Column, remedy)
 	case a.Label.Offset != b.Label.Offset:
-		p.addDecision(Refused, what, "its offset was %s and is %s; keep label.offset as it was", numtext.Exact(a.Label.Offset), numtext.Exact(b.Label.Offset))
+		p.addDecision(jobs.Refused, what, "its offset was %s and is %s; keep label.offset as it was", numtext.Exact(a.Label.Offset), numtext.Exact(b.Label.Offset))
 	case values.acceptsMore(a.Label, b.Label):
-		p.addDecision(Carried, what, "it now accepts values that were bad rows before")
+		p.addDecision(jobs.Carried, what, "it now accepts values that were bad rows before")
 	case !values.samePositives(a.Label, b.Label):
-		p.addDecision(Refused, what, "other values are positive; %s", remedy)
+		p.addDecision(jobs.Refused, what, "other values are positive; %s", remedy)
 	case classes.ExtendsClassList(b.Label.Classes, a.Label.Classes):
 		p.addClasses()
 	case !slices.EqualFunc(a.Label.Classes, b.Label.Classes, values.equal):
-		p.addDecision(Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
+		p.addDecision(jobs.Refused, what, "its classes were %v and are %v; list the old classes first, in their order, or train from the start", a.Label.Classes, b.Label.Classes)
 	case loss(a) != loss(b):
-		p.addDecision(Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
+		p.addDecision(jobs.Refused, what, "the loss was %s and is %s, which changes the meaning of the scores; %s", a.Architecture.Loss, b.Architecture.Loss, remedy)
 	}
 }
 

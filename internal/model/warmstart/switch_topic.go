@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/follow"
 	"github.com/tidemill/tidemill/internal/input/windowed"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // This file decides how windows cross a warm start onto another topic. They either continue from the snapshot's topic, the history, or
@@ -138,7 +139,7 @@ func (p *Plan) planSwitch(from Source, to TargetJob) {
 		return
 	}
 	if s.hasGap() {
-		p.addDecision(Dropped, "rows of the windowed aggregates", "topic %s ends at %s, and topic %s goes on at %s; windows lack the rows in between, unless you load and train them first",
+		p.addDecision(jobs.Dropped, "rows of the windowed aggregates", "topic %s ends at %s, and topic %s goes on at %s; windows lack the rows in between, unless you load and train them first",
 			from.Topic, formatTime(s.Newest), to.Topic, formatTime(s.Resumes))
 	}
 	p.readFrom, h.Cut = s.NewRows.Clone(), s.NewRows
@@ -164,10 +165,10 @@ func (p *Plan) planWindowsOfNewTopic(from Source, to TargetJob) {
 		}
 	}
 	if isComplete || p.from.Memory == nil {
-		p.addDecision(Initialised, what, "computed from the rows of topic %s", to.Topic)
+		p.addDecision(jobs.Initialised, what, "computed from the rows of topic %s", to.Topic)
 		return
 	}
-	p.addDecision(Dropped, what, "they start again without the rows of topic %s, because %s", from.Topic, why)
+	p.addDecision(jobs.Dropped, what, "they start again without the rows of topic %s, because %s", from.Topic, why)
 }
 
 // changedColumns returns the columns whose values the pages of the snapshot hold in another form than the new job reads them.

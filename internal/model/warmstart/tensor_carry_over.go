@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // planTensorCarryOver decides, for each dense tensor, which values are carried over from the old job.
@@ -21,10 +22,10 @@ func (p *Plan) planTensorCarryOver() {
 		wider := k >= 0 && p.grewOnlyByClasses(i, p.from.Layout.Tensors[k].Shape)
 		switch {
 		case k < 0:
-			p.addDecision(Initialised, what, "the snapshot lacks it")
+			p.addDecision(jobs.Initialised, what, "the snapshot lacks it")
 		case now[i] != nil && was[k] != nil && (wider || slices.Equal(t.Shape[1:], p.from.Layout.Tensors[k].Shape[1:])):
 			if slices.Equal(now[i], was[k]) && !wider {
-				p.addDecision(Carried, what, "")
+				p.addDecision(jobs.Carried, what, "")
 				break
 			}
 			fresh := 0
@@ -35,20 +36,20 @@ func (p *Plan) planTensorCarryOver() {
 				}
 				move.rows = append(move.rows, row)
 			}
-			p.addDecision(Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
+			p.addDecision(jobs.Carried, what, "row by row: %d carried, %d initialised, %d gone with their features", len(now[i])-fresh, fresh, len(was[k])-(len(now[i])-fresh))
 		case wider:
 			move.rows = identityMap(min(p.from.Layout.Tensors[k].Shape[0], t.Shape[0]), t.Shape[0])
-			p.addDecision(Carried, what, "with initial values for the new classes")
+			p.addDecision(jobs.Carried, what, "with initial values for the new classes")
 		case wasColumns[k] != nowColumns[i]:
 			p.addDiscardDecision(what, "its columns correspond to the model's inputs, which have changed")
-			p.addDecision(Initialised, what, "for the new inputs")
+			p.addDecision(jobs.Initialised, what, "for the new inputs")
 			move.from = -1
 		case !slices.Equal(t.Shape, p.from.Layout.Tensors[k].Shape):
 			p.addDiscardDecision(what, "its shape was %v and is %v", p.from.Layout.Tensors[k].Shape, t.Shape)
-			p.addDecision(Initialised, what, "in its new shape")
+			p.addDecision(jobs.Initialised, what, "in its new shape")
 			move.from = -1
 		default:
-			p.addDecision(Carried, what, "")
+			p.addDecision(jobs.Carried, what, "")
 		}
 		p.tensors = append(p.tensors, move)
 	}

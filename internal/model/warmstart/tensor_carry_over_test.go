@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A tensor whose columns correspond to inputs is carried over whole or not at all. Rows that correspond to inputs move
@@ -24,10 +25,10 @@ func TestTensorsOfInputs(t *testing.T) {
 		}
 		less := New(source(compile(t, make(func(*tidemill.Spec) {}))), target(compile(t, make(func(s *tidemill.Spec) { s.Features = s.Features[1:9] }))))
 		lost := func(tensor string) bool {
-			return slices.ContainsFunc(less.Losses(), func(i Item) bool { return i.What == "tensor "+tensor })
+			return slices.ContainsFunc(less.Losses(), func(i jobs.Item) bool { return i.What == "tensor "+tensor })
 		}
 		carried := func(tensor string) bool {
-			return slices.ContainsFunc(less.DecisionsWithAction(Carried), func(i Item) bool {
+			return slices.ContainsFunc(less.DecisionsWithAction(jobs.Carried), func(i jobs.Item) bool {
 				return i.What == "tensor "+tensor && strings.HasPrefix(i.Why, "row by row")
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model"
 	"github.com/tidemill/tidemill/internal/model/graphfile"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Starting from a trained graph
@@ -123,7 +124,7 @@ func (g *GraphStart) Write(ctx context.Context, b *blob.Bucket, to *model.Model,
 	}
 	return &snapshot.Manifest{
 		Format: snapshot.Format, Model: to.Spec.Model, Number: name.Number,
-		Ancestor: &snapshot.Ancestor{Graph: g.graphFile.Hash, Snapshot: name.Number},
+		Ancestor: &jobs.Ancestor{Graph: g.graphFile.Hash, Snapshot: name.Number, Digest: snapshot.Digest{}.String()},
 		SpecHash: to.Spec.Hash(), Spec: *to.Spec, Profile: to.Engine.Profile(),
 		Layout: to.Layout, Parts: parts, Digest: snapshot.DigestOfParts(parts),
 	}, nil

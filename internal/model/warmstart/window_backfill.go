@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // windowCarryOverPlan is the part of a Plan that covers windowed aggregates. Aggregates with the same key and time bucket form a
@@ -43,24 +44,24 @@ func (p *Plan) planWindows(from Source, to TargetJob) {
 		if !p.sameStream {
 			why = "they hold the rows of topic " + from.Topic + " up to " + formatTime(to.Seam.Newest)
 		}
-		p.addDecision(Carried, "windowed aggregates", "%s", why)
+		p.addDecision(jobs.Carried, "windowed aggregates", "%s", why)
 		return
 	}
 	s := *p.to.Spec
 	s = *windowed.FilterAggregates(&s, func(m *tidemill.MemorySpec) bool { return slices.Contains(names, m.Name) })
 	var err error
 	if p.backfill, err = windowed.Compile(&s, p.to.Schema, nil); err != nil { // not expected, because the full spec has already compiled
-		p.addDecision(Refused, "windowed aggregates", "%v", err)
+		p.addDecision(jobs.Refused, "windowed aggregates", "%v", err)
 		return
 	}
 	what := "windowed aggregates " + strings.Join(names, ", ")
 	if !p.sameStream {
 		if why := to.Seam.whyHistoryFails(from.Topic, p.backfill); why != "" {
-			p.addDecision(Dropped, what, "they lack the rows up to %s, because %s", formatTime(to.Seam.Newest), why)
+			p.addDecision(jobs.Dropped, what, "they lack the rows up to %s, because %s", formatTime(to.Seam.Newest), why)
 			return
 		}
 	}
-	p.addDecision(Initialised, what, "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
+	p.addDecision(jobs.Initialised, what, "computed from the rows of the last %s before the snapshot", p.backfill.Reach())
 }
 
 // WindowsToBackfill returns the plan of the windowed aggregates that the snapshot lacks, or nil if it has them all. The caller

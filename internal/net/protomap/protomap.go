@@ -2,14 +2,17 @@ package protomap
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"strconv"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/net/rpc"
 )
 
 // # Typed calls
@@ -238,4 +241,14 @@ func messageToJSON(m protoreflect.Message) map[string]any {
 		return true
 	})
 	return o
+}
+
+// Call invokes the RPC f, which error messages name op, and copies its response into a T.
+func Call[T, Q any, A proto.Message](ctx context.Context, op string, f func(context.Context, Q, ...grpc.CallOption) (A, error), m Q) (v T, err error) {
+	a, err := f(ctx, m)
+	if err != nil {
+		return v, rpc.Failed(op, err)
+	}
+	err = CopyMessageToStruct(a, &v)
+	return v, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // A Contender is a job or a model file whose predictions a backtest measures.
@@ -35,7 +36,7 @@ type Contender struct {
 
 	submission *jobs.Submission
 	draft      *tidemill.Spec // the job's spec as written, before defaults and inferred settings are added
-	imported   *jobs.Import
+	imported   *control.Import
 	files      [][]byte
 }
 
@@ -45,7 +46,7 @@ func ContenderFromJob(name, file string, text []byte) (*Contender, error) {
 		return nil, tidemill.Invalid("%s is a pipe, which has no model", "name a job that trains a model", name)
 	}
 	c := &Contender{Name: name, submission: &jobs.Submission{YAML: text, File: file, Files: map[string]string{}}}
-	draft, joined, err := c.submission.Draft()
+	draft, joined, err := control.Draft(c.submission)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +100,7 @@ func (c *Contender) AttachModelFile(name string, data []byte) {
 
 // ContenderFromModelFile returns the contender for a file that import accepts. Only the fields File, Columns, Positive and Label of
 // o are used. Label is needed only in a backtest without jobs.
-func ContenderFromModelFile(name string, data []byte, o jobs.Import) *Contender {
+func ContenderFromModelFile(name string, data []byte, o control.Import) *Contender {
 	o.Model, o.Topic, o.Sum = "imported", sampleTopic, sha256Hex(data)
 	return &Contender{Name: name, imported: &o, files: [][]byte{data}}
 }
@@ -178,7 +179,7 @@ func (r *backtestRun) completeContenderSpecs(ctx context.Context, store *blob.Bu
 	if err != nil {
 		return nil, err
 	}
-	offline, err := jobs.NewOffline(topic, store)
+	offline, err := control.NewOffline(topic, store)
 	if err != nil {
 		return nil, err
 	}

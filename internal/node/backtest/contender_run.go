@@ -20,7 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/delta"
 	"github.com/tidemill/tidemill/internal/stream/order"
 	"github.com/tidemill/tidemill/internal/tasks"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // A contenderRun replays the history for one job or model file. It numbers only the rows that it can use, from 0, as its

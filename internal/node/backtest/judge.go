@@ -7,7 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 )
 
 // A judge holds the model versions of one job or model file, and passes their losses to the quality gate. It does for a
-// backtest what package judge/internal/line does in a node.
+// backtest what package trainer/judge/internal/line does in a node.
 type judge struct {
 	line     *gate.Line     // the gate; nil if gate.mode is off
 	delay    tidemill.Delay // the job's label.delay

@@ -7,8 +7,8 @@ import (
 	"gocloud.dev/blob"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/inline"
 	"github.com/tidemill/tidemill/internal/model/predict"
+	"github.com/tidemill/tidemill/internal/node/inline"
 	"github.com/tidemill/tidemill/internal/stream/order"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/predict"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // This file computes the predictions that a serving replica would have returned during the replay.

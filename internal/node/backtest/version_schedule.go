@@ -1,6 +1,6 @@
 package backtest
 
-import "github.com/tidemill/tidemill/judge/gate"
+import "github.com/tidemill/tidemill/trainer/judge/gate"
 
 // This file decides when a replayed job makes model versions after it has learned its backlog.
 //

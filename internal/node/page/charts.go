@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/internal/text/timetext"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // historyTTL is how long a model's history and its measurements are cached, unless its epoch changes.
@@ -271,7 +272,7 @@ func fetchQualityChartData(ctx context.Context, c history.Service, model string,
 	if job == nil {
 		return m, nil
 	}
-	m.Now = jobs.Now(job)
+	m.Now = control.Now(job)
 	m.Learned, err = history.FetchLearningCurve(ctx, c, job.Job)
 	return m, err
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -37,10 +36,10 @@ func (p *Page) needsRows(next http.HandlerFunc) http.HandlerFunc {
 
 // kindsWithoutValues lists the problems whose texts never quote a row.
 var kindsWithoutValues = []string{
-	wire.ProblemWaits, wire.ProblemBlocked, wire.ProblemBehind, wire.ProblemSkips, wire.ProblemHeld, wire.ProblemPinned,
-	wire.ProblemBaseline, wire.ProblemWorse, wire.ProblemOutput, wire.ProblemUnserved, wire.ProblemReplica, wire.ProblemReleases,
-	wire.ProblemSpace, wire.ProblemLeftOut, wire.NoticeLoss, wire.NoticeMemory, wire.NoticeGap, wire.NoticeRequests,
-	wire.NoticeOutputs, wire.NoticeOldWindows,
+	jobs.ProblemWaits, jobs.ProblemBlocked, jobs.ProblemBehind, jobs.ProblemSkips, jobs.ProblemHeld, jobs.ProblemPinned,
+	jobs.ProblemBaseline, jobs.ProblemWorse, jobs.ProblemOutput, jobs.ProblemUnserved, jobs.ProblemReplica, jobs.ProblemReleases,
+	jobs.ProblemSpace, jobs.ProblemLeftOut, jobs.NoticeLoss, jobs.NoticeMemory, jobs.NoticeGap, jobs.NoticeRequests,
+	jobs.NoticeOutputs, jobs.NoticeOldWindows,
 }
 
 // hideRowValues removes the keys of series, the slices, and the texts that can quote a row, from a job's entry and its problems.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 func TestValuesOfRowsNeedTheRightToTheirTopic(t *testing.T) {
@@ -16,7 +16,7 @@ func TestValuesOfRowsNeedTheRightToTheirTopic(t *testing.T) {
 		j.Topic, j.Reason = "views", `"person-7" is not a number`
 		j.Served.Series = &tidemill.SeriesErrors{Worst: []tidemill.SeriesError{{Key: "person-7"}}}
 		j.Served.Slices = []tidemill.Slice{{Column: "user", Value: "person-7"}}
-		j.Problems = []wire.Problem{{Kind: wire.ProblemPaused, What: j.Reason}, {Kind: wire.ProblemBehind, What: "rows have waited"}}
+		j.Problems = []jobs.Problem{{Kind: jobs.ProblemPaused, What: j.Reason}, {Kind: jobs.ProblemBehind, What: "rows have waited"}}
 		p := New(Config{Cluster: c, History: c, Sees: func(*http.Request) ViewerRights {
 			return ViewerRights{Jobs: true, Rows: func(name string) bool { return name == topic }}
 		}})

@@ -18,8 +18,8 @@ import (
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/tasks/forecast"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // # The status page

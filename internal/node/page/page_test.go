@@ -25,9 +25,8 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/judge/gate"
 	"github.com/tidemill/tidemill/serving"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // cluster is a fake trainer that counts the commands it receives.
@@ -97,7 +96,7 @@ func newCluster() *cluster {
 		jobs: []jobs.Status{{
 			Job: "clicks", Model: "clicks", State: tidemill.JobRunning, Champion: 4, Examples: 900, Behind: []int64{3, 40},
 			Partitions: []string{"n1-aa", "n2-bb"}, Shards: map[string]int{"n1-aa": 64}, Gate: []string{"version 5 is under test: 10 of 1,000 rows"},
-			Live:    &gate.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
+			Live:    &jobs.Reign{Version: 4, Rows: 500, Loss: 0.2, Constant: 0.6},
 			Figures: []tidemill.Figure{{Name: tidemill.FigureServedLoss, Text: "0.3"}},
 			Served:  &tidemill.ServedLoss{Loss: 0.3, Baseline: 0.6, Rows: 4000, Version: 4, Of: tidemill.OfVersions, Delay: "7d", AtDelay: true},
 		}},
@@ -215,9 +214,9 @@ func TestUnreachableTrainerIsReported(t *testing.T) {
 }
 
 func TestProblems(t *testing.T) {
-	job := jobs.Status{Problems: []wire.Problem{
-		{Severity: wire.SeverityError, Title: "Paused", What: "too many bad rows", Remedy: "Resume it."},
-		{Severity: wire.SeverityNotice, Title: "Behind", What: "7 rows wait", Remedy: "Add workers."},
+	job := jobs.Status{Problems: []jobs.Problem{
+		{Severity: jobs.SeverityError, Title: "Paused", What: "too many bad rows", Remedy: "Resume it."},
+		{Severity: jobs.SeverityNotice, Title: "Behind", What: "7 rows wait", Remedy: "Add workers."},
 	}}
 	want := []Problem{
 		{Model: "m", Title: "Paused", What: "Too many bad rows", Do: "Resume it."},

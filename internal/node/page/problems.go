@@ -12,7 +12,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/timetext"
@@ -30,7 +29,7 @@ type Problem struct {
 	// Drift is set for drift alarms. The model's page shows their distributions.
 	Drift bool `json:"drift,omitempty"`
 
-	kind string // the wire.Problem.Kind of a job's problem
+	kind string // the jobs.Problem.Kind of a job's problem
 }
 
 // trainerProblems returns the reason why the trainer cannot be asked, if there is one. listErr is the error of the list of jobs, and
@@ -65,8 +64,8 @@ func jobProblems(j *jobs.Status, model string) []Problem {
 	var out []Problem
 	for _, p := range j.Problems {
 		out = append(out, Problem{
-			kind: p.Kind, Model: model, Title: p.Title, What: capitalize(p.What), Do: p.Remedy, Minor: p.Severity == wire.SeverityNotice,
-			Drift: p.Kind == wire.NoticeDrift || p.Kind == columnstats.Column,
+			kind: p.Kind, Model: model, Title: p.Title, What: capitalize(p.What), Do: p.Remedy, Minor: p.Severity == jobs.SeverityNotice,
+			Drift: p.Kind == jobs.NoticeDrift || p.Kind == columnstats.Column,
 		})
 	}
 	return out

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/diskspace"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -63,7 +62,7 @@ type Model struct {
 	// HasOwnBaseline is set if the model's task has metrics and a baseline of its own. They take the place of the curves.
 	HasOwnBaseline bool `json:"has_own_baseline,omitempty"`
 	// Alerts is set for a job without a label.
-	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"`
+	Alerts *jobs.AnomalyAlertStats `json:"alerts,omitempty"`
 	// Tables holds the cells of the tables on the model's page, by their names. Like Try, it is left out of the overview.
 	Tables   map[string][][]string `json:"tables,omitempty"`
 	Examples int64                 `json:"examples,omitempty"`
@@ -341,7 +340,7 @@ func modelFromJobStatus(j *jobs.Status) Model {
 
 // epochOfJob returns Model.Epoch.
 func epochOfJob(j *jobs.Status) string {
-	isRoutine := j.State == tidemill.JobRunning && !slices.ContainsFunc(j.Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemPinned })
+	isRoutine := j.State == tidemill.JobRunning && !slices.ContainsFunc(j.Problems, func(p jobs.Problem) bool { return p.Kind == jobs.ProblemPinned })
 	if isRoutine {
 		return fmt.Sprint(j.State, j.Champion > 0)
 	}

@@ -2,8 +2,8 @@ package evaluator
 
 import (
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // AlertsAtBudget holds the alerts that a model raises at one budget.
@@ -22,7 +22,7 @@ func (e *Evaluation) AlertBudgetTable(figure func(*float64) string) (head []stri
 		head = append(head, "Precision", "Recall")
 	}
 	for _, b := range e.Budgets {
-		row := []string{progress.FormatAlertRate(b.Budget.Share()), numtext.Count(b.Alerts), progress.FormatAlertRate(float64(b.Alerts) / float64(e.Rows)), figure(b.Precision), figure(b.Recall)}
+		row := []string{jobs.FormatAlertRate(b.Budget.Share()), numtext.Count(b.Alerts), jobs.FormatAlertRate(float64(b.Alerts) / float64(e.Rows)), figure(b.Precision), figure(b.Recall)}
 		rows = append(rows, row[:len(head)])
 	}
 	return head, rows

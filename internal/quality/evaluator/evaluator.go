@@ -19,13 +19,13 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/rowset"
 	"github.com/tidemill/tidemill/internal/input/zerofill"
-	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/quality/evalmetrics"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/text/colname"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Options select the measurements of an Evaluator.
@@ -63,8 +63,8 @@ type Evaluation struct {
 	Diagnostics   evalmetrics.Diagnostics `json:"-"` // data for the charts of multiclass and regression models
 
 	// Budgets and Reasons are set for a model without a label. Reasons counts the alerts at the job's own budget.
-	Budgets []AlertsAtBudget            `json:"budgets,omitempty"`
-	Reasons []progress.AlertReasonCount `json:"reasons,omitempty"`
+	Budgets []AlertsAtBudget        `json:"budgets,omitempty"`
+	Reasons []jobs.AlertReasonCount `json:"reasons,omitempty"`
 
 	// Unlabelled counts the rows with a missing or unknown label. Like the skipped and the refused rows, they are not
 	// in Result.

@@ -9,6 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/quality/attribution"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Limits on the length of a history. The newest entries are kept; the records of older ones are eventually merged or deleted.
@@ -44,8 +45,8 @@ type Now struct {
 	IsRegression bool   `json:"-"` // whether the job, which may have no version, is a regression
 	Zone         string `json:"-"` // the job's time.zone
 
-	Served *tidemill.ServedLoss        `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
-	Alerts *progress.AnomalyAlertStats `json:"alerts,omitempty"` // set for a job without a label
+	Served *tidemill.ServedLoss    `json:"served,omitempty"` // mean loss of the served predictions, and that of the constant baseline
+	Alerts *jobs.AnomalyAlertStats `json:"alerts,omitempty"` // set for a job without a label
 }
 
 // EventZone returns the zone in which event times are shown, so that a date stays the one that was written.

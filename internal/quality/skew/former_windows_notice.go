@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/upgrade"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // mayHaveFormerWindows reports whether the conversion of a job with windows has left former meanings that it usually clears.
@@ -21,7 +21,7 @@ func mayHaveFormerWindows(a *tidemill.Assignment) bool {
 }
 
 // formerWindowsNotice returns a notice if the job computes a window otherwise than a new job would. schema is that of its topic.
-func formerWindowsNotice(a *tidemill.Assignment, schema *arrow.Schema) []wire.Notice {
+func formerWindowsNotice(a *tidemill.Assignment, schema *arrow.Schema) []jobs.Notice {
 	if !mayHaveFormerWindows(a) {
 		return nil
 	}
@@ -35,7 +35,7 @@ func formerWindowsNotice(a *tidemill.Assignment, schema *arrow.Schema) []wire.No
 	plan, err := windowed.Compile(&today, schema, nil)
 	if err != nil {
 		remedy := "Correct the job's file, and submit it again: " + errtext.StripErrorKinds(err.Error())
-		return []wire.Notice{{Kind: wire.NoticeOldWindows, What: fmt.Sprintf(keeps, "its windows", remedy)}}
+		return []jobs.Notice{{Kind: jobs.NoticeOldWindows, What: fmt.Sprintf(keeps, "its windows", remedy)}}
 	}
 	names, _ := plan.Lacks(was)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == feature.CopiesColumn })
@@ -43,5 +43,5 @@ func formerWindowsNotice(a *tidemill.Assignment, schema *arrow.Schema) []wire.No
 		return nil
 	}
 	remedy := fmt.Sprintf("The topic no longer had the rows for a correction. Train the job again, or submit it --from a savepoint once the topic holds the last %s", plan.Reach())
-	return []wire.Notice{{Kind: wire.NoticeOldWindows, Column: names[0], What: fmt.Sprintf(keeps, strings.Join(names, ", "), remedy)}}
+	return []jobs.Notice{{Kind: jobs.NoticeOldWindows, Column: names[0], What: fmt.Sprintf(keeps, strings.Join(names, ", "), remedy)}}
 }

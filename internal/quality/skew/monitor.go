@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // A check runs when its result is asked for. It may take checkTimeout. The pause after it is pauseShare times its
@@ -44,8 +45,8 @@ type Monitor struct {
 
 // Result holds the findings for one job.
 type Result struct {
-	Windows *wire.WindowParityCheck // nil if no windows were compared
-	Notices []wire.Notice
+	Windows *jobs.WindowParityCheck // nil if no windows were compared
+	Notices []jobs.Notice
 }
 
 // monitoredJob is the state of one job.
@@ -57,9 +58,9 @@ type monitoredJob struct {
 	rows    int64     // end of the topic at the last complete check
 
 	mu       sync.Mutex // guards the fields below
-	windows  *wire.WindowParityCheck
+	windows  *jobs.WindowParityCheck
 	leftOut  string        // the result of describeLeftOutRows at the time of the comparison
-	former   []wire.Notice // the result of formerWindowsNotice
+	former   []jobs.Notice // the result of formerWindowsNotice
 	presence *ColumnPresence
 }
 
@@ -101,7 +102,7 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 	incomplete := requests != nil && !requests.Complete(requests.Reads)
 	var out Result
 	if requests != nil && requests.BeyondData {
-		out.Notices = append(out.Notices, wire.Notice{Kind: wire.NoticeRequests, Column: s.Time.Column, What: beyondDataNotice})
+		out.Notices = append(out.Notices, jobs.Notice{Kind: jobs.NoticeRequests, Column: s.Time.Column, What: beyondDataNotice})
 	}
 	if !incomplete && !mayHaveFormerWindows(a) && !shouldCompareWindows(a, requests != nil) {
 		return out
@@ -130,8 +131,8 @@ func (m *Monitor) Check(ctx context.Context, a *tidemill.Assignment, listed bool
 			if from := lookup.Giving(s.Stream.Lookups, l.Column); from != nil {
 				remedy = fmt.Sprintf("It is looked up in topic %s: check that requests write %s as the events do, and that the topic gets its rows in time", from.Topic, strings.Join(from.By, " and "))
 			}
-			out.Notices = append(out.Notices, wire.Notice{
-				Kind: wire.NoticeRequests, Column: l.Column, Share: l.Requests,
+			out.Notices = append(out.Notices, jobs.Notice{
+				Kind: jobs.NoticeRequests, Column: l.Column, Share: l.Requests,
 				What: l.String() + ", so clients get worse answers than the served loss shows. " + remedy,
 			})
 		}
@@ -145,10 +146,10 @@ const beyondDataNotice = "requests without a time got the current time, which li
 // maxStale is the share of the recent requests that may lie beyond the label delay without a notice.
 const maxStale = 0.01
 
-func staleRequestsNotice(s *tidemill.Spec, r *RequestColumnStats) wire.Notice {
+func staleRequestsNotice(s *tidemill.Spec, r *RequestColumnStats) jobs.Notice {
 	share := min(1, r.Stale/r.Weight)
-	return wire.Notice{
-		Kind: wire.NoticeRequests, Column: s.Label.Column, Share: share,
+	return jobs.Notice{
+		Kind: jobs.NoticeRequests, Column: s.Label.Column, Share: share,
 		What: fmt.Sprintf("%s requested rows, %s of the recent ones, lay more than label.delay (%s) after the newest label, so they read older labels than the model expects. "+
 			"Append labels sooner, or raise label.delay", numtext.Count(r.StaleRows), FormatPercent(share), tidemill.Span{Time: s.Label.Delay.Time}),
 	}
@@ -167,13 +168,13 @@ func describeLeftOutRows(topic string, pipes []wire.PipeStatus) string {
 }
 
 // windowMismatchNotice returns the notice for windows that differ. leftOut is the result of describeLeftOutRows.
-func windowMismatchNotice(s *tidemill.Spec, c *wire.WindowParityCheck, leftOut string) wire.Notice {
+func windowMismatchNotice(s *tidemill.Spec, c *jobs.WindowParityCheck, leftOut string) jobs.Notice {
 	remedy := fmt.Sprintf("Replicas read topic %s. If its rows arrive late, name the topic of the events in stream.follow", s.Stream.Topic)
 	if s.Stream.Follow != "" {
 		remedy = fmt.Sprintf("Replicas read topic %s (stream.follow), which must get the same events as soon as they happen", s.Stream.Follow)
 	}
-	return wire.Notice{
-		Kind: wire.NoticeWindows, Column: c.Column, Share: c.Share,
+	return jobs.Notice{
+		Kind: jobs.NoticeWindows, Column: c.Column, Share: c.Share,
 		What: fmt.Sprintf("a request gets another value of column %q than training, for %s of the newest %d rows. %s", c.Column, FormatPercent(c.Share), c.Rows, leftOut+remedy),
 	}
 }

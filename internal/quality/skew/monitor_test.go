@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 func TestNoticeNamesRowsLeftOutAfterOutages(t *testing.T) {
@@ -16,7 +17,7 @@ func TestNoticeNamesRowsLeftOutAfterOutages(t *testing.T) {
 	}
 	notice := func(topic string) string {
 		s := &tidemill.Spec{Stream: tidemill.StreamSpec{Topic: topic, Follow: "events"}}
-		return windowMismatchNotice(s, &wire.WindowParityCheck{Column: "n", Share: 0.085, Rows: 500}, describeLeftOutRows(topic, pipes)).What
+		return windowMismatchNotice(s, &jobs.WindowParityCheck{Column: "n", Share: 0.085, Rows: 500}, describeLeftOutRows(topic, pipes)).What
 	}
 	if got := notice("settled"); !strings.Contains(got, "Pipe join has left out 397 rows after outages of topic refunds") {
 		t.Error(got)

@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Comparing windows
@@ -47,7 +48,7 @@ const (
 // CompareWindowedAggregates computes the windowed aggregates of the newest rows in a job's topic as training does. It then
 // computes them as a replica does, for a request that is made just before each row's event is appended. pipes are those
 // of the cluster, and cache is as for follow.OpenEventTopic. The result is nil if the job has no windows in event time, or too few rows.
-func CompareWindowedAggregates(ctx context.Context, stream source.Stream, cache *tables.Cache, s *tidemill.Spec, pipes []wire.PipeStatus) (*wire.WindowParityCheck, error) {
+func CompareWindowedAggregates(ctx context.Context, stream source.Stream, cache *tables.Cache, s *tidemill.Spec, pipes []wire.PipeStatus) (*jobs.WindowParityCheck, error) {
 	own, err := follow.Open(ctx, stream, s)
 	if err != nil {
 		return nil, err
@@ -74,7 +75,7 @@ func CompareWindowedAggregates(ctx context.Context, stream source.Stream, cache 
 			return nil, err
 		}
 	}
-	out := &wire.WindowParityCheck{Rows: int64(len(c.sample))}
+	out := &jobs.WindowParityCheck{Rows: int64(len(c.sample))}
 	// The mark for stale rows is not an input of the model. It also differs for the first rows of the span, which have
 	// no label before their origin: training marks them, while a request is measured against the newest label.
 	if plan.HasForecasts() {

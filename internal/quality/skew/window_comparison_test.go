@@ -18,6 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 type payment struct{ card, cents, ms, arrives int64 }
@@ -72,7 +73,7 @@ func write(t *testing.T, r *rand.Rand, stream source.Stream, name string, partit
 
 // compared runs the check for a job on the rows own, whose replicas follow the given events. Without events they
 // follow the job's topic.
-func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment, pipes ...wire.PipeStatus) *wire.WindowParityCheck {
+func compared(t *testing.T, r *rand.Rand, partitions int, own, events []payment, pipes ...wire.PipeStatus) *jobs.WindowParityCheck {
 	t.Helper()
 	stream := mem.New(mem.Config{})
 	defer stream.Close()
@@ -104,7 +105,7 @@ func TestThreshold(t *testing.T) {
 	without := func(share float64) []payment {
 		return slices.DeleteFunc(slices.Clone(inOrder), func(payment) bool { return r.Float64() < share })
 	}
-	sound := map[string]*wire.WindowParityCheck{
+	sound := map[string]*jobs.WindowParityCheck{
 		"the job's own topic":       compared(t, r, 1, inOrder, nil),
 		"events in four partitions": compared(t, r, 4, inOrder, inOrder),
 		"more rows than are read":   compared(t, r, 2, pay(r, testrun.Size(n, 3*mostOwnRows), 0, 0), nil),
@@ -130,7 +131,7 @@ func TestThreshold(t *testing.T) {
 		}
 	}
 	join := wire.PipeStatus{Name: "join", Topic: "events", Into: "own", Within: 30 * time.Minute, Step: tidemill.PipeStep{Delay: 30 * time.Minute}}
-	for name, c := range map[string]*wire.WindowParityCheck{
+	for name, c := range map[string]*jobs.WindowParityCheck{
 		"other events":                      compared(t, r, 1, inOrder, pay(r, n, 0, 0)),
 		"a topic without recent events":     compared(t, r, 1, inOrder, inOrder[:10]),
 		"a tenth of the events are missing": compared(t, r, 1, inOrder, without(0.1)),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Roster is the set of cluster members, kept up to date from a watch of their leases. Judges and pipes (jobs that fill
@@ -33,7 +34,7 @@ func (r Roster) Has(id string) bool {
 
 // ShouldYieldToOtherTrainer reports whether trainer id should leave its work to others: it cannot reach the object store, and another trainer can.
 func (r Roster) ShouldYieldToOtherTrainer(id string) bool {
-	if !slices.Contains(r[id].Unreached, wire.StoreNode) {
+	if !slices.Contains(r[id].Unreached, jobs.StoreNode) {
 		return false
 	}
 	for _, s := range r {

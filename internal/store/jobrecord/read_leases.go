@@ -13,6 +13,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Leader returns the trainer that holds the leader lease, or tidemill.ErrNotReady.
@@ -47,14 +48,14 @@ func Members(ctx context.Context, sessions lease.Store) ([]wire.Session, error) 
 }
 
 // UnreachableMemberPairs lists the pairs of members in which the first cannot reach the second.
-func UnreachableMemberPairs(members []wire.Session) []wire.Blocked {
-	var out []wire.Blocked
+func UnreachableMemberPairs(members []wire.Session) []jobs.Blocked {
+	var out []jobs.Blocked
 	for _, m := range members {
 		for _, to := range m.Unreached {
-			if to == wire.StoreNode {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
+			if to == jobs.StoreNode {
+				out = append(out, jobs.Blocked{From: m.ID, To: to, FromAddr: m.Addr})
 			} else if i := slices.IndexFunc(members, func(o wire.Session) bool { return o.ID == to }); i >= 0 {
-				out = append(out, wire.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
+				out = append(out, jobs.Blocked{From: m.ID, To: to, FromAddr: m.Addr, ToAddr: members[i].Addr})
 			}
 		}
 	}

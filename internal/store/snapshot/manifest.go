@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/upgrade"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // # Members that docs/format/snapshot.md leaves out
@@ -64,7 +65,7 @@ type Manifest struct {
 
 	// Ancestor is the snapshot from which this lineage (one continuous history of training) was warm-started. Every
 	// manifest of the lineage repeats it. It is nil if the lineage started from scratch.
-	Ancestor *Ancestor `json:"ancestor,omitempty"`
+	Ancestor *jobs.Ancestor `json:"ancestor,omitempty"`
 
 	StreamTopic    string `json:"stream_topic,omitempty"`
 	StreamIdentity string `json:"stream_identity,omitempty"`
@@ -133,29 +134,6 @@ func LastRecordBeforeFences(n, since int64) int64 {
 	return since - 1
 }
 
-// Ancestor describes the snapshot from which a lineage (one continuous history of training) was warm-started. That
-// snapshot normally belongs to another lineage. After classes were added to a running job, it is instead the snapshot
-// of the same lineage that was converted for the new classes.
-type Ancestor struct {
-	// Graph is the SHA-256 of a graph file, if the lineage started from that file's trained weights. Snapshot is then the
-	// lineage's own first snapshot, and the other fields are zero.
-	Graph string `json:"graph,omitempty"`
-
-	Job       string `json:"job"`
-	Lineage   string `json:"lineage"`
-	Snapshot  int64  `json:"snapshot"`
-	Savepoint string `json:"savepoint,omitempty"` // name of the savepoint, if the snapshot was selected by one
-	SpecHash  string `json:"spec_hash"`
-	Digest    Digest `json:"digest"`
-	Examples  int64  `json:"examples"`
-	// Retired lists features of earlier specs whose rows may still be in the tables. Rows are keyed by hashes, which do
-	// not reveal their feature. A later spec may reuse such a name only with the same meaning.
-	Retired []RetiredFeature `json:"retired,omitempty"`
-	// Lines lists the earlier lineages on the same stream that this one descends from, oldest first. The last is the
-	// ancestor's own lineage.
-	Lines []Line `json:"lines,omitempty"`
-}
-
 // GraphSnapshot returns the number of the snapshot that holds the trained weights of the graph file from which m's lineage
 // started. It returns 0 if the lineage did not start from such weights.
 func (m *Manifest) GraphSnapshot() int64 {
@@ -163,20 +141,6 @@ func (m *Manifest) GraphSnapshot() int64 {
 		return 0
 	}
 	return m.Ancestor.Snapshot
-}
-
-// Line identifies an earlier training history (lineage) from which a job descends through warm starts, and the offsets
-// at which the next one branched off.
-type Line struct {
-	Job     string       `json:"job"`
-	Lineage string       `json:"lineage"`
-	Cut     tidemill.Cut `json:"cut"` // position at which the next lineage branched off, indexed by this job's partitions
-}
-
-// RetiredFeature is a feature that a spec no longer has.
-type RetiredFeature struct {
-	Name  string   `json:"name"`
-	Means []string `json:"means"` // the feature's meaning, as described by feature.Definition
 }
 
 // BadRow is a row that training skipped.

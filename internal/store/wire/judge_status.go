@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/numtext"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Keys in the lease stores that more than one role reads.
@@ -44,7 +44,7 @@ type JudgeStatus struct {
 	Last  int64            `json:"last,omitempty"`
 	// Live is the champion's performance on the newest rows, compared with the constant baseline. Watch is a warning
 	// about it, or empty.
-	Live  *gate.Reign `json:"live,omitempty"`
+	Live  *jobs.Reign `json:"live,omitempty"`
 	Watch string      `json:"watch,omitempty"`
 	// Stuck is true if Watch says that the labels look stuck.
 	Stuck bool `json:"stuck,omitempty"`
@@ -59,9 +59,9 @@ type JudgeStatus struct {
 	// ServedAt is the time at which Served last changed.
 	ServedAt time.Time `json:"served_at,omitzero"`
 	// Drift describes how the newest rows differ from earlier ones.
-	Drift []Notice `json:"drift,omitempty"`
+	Drift []jobs.Notice `json:"drift,omitempty"`
 	// Awaited describes the columns that requests lack, and without which another model does not take over.
-	Awaited []Notice `json:"awaited,omitempty"`
+	Awaited []jobs.Notice `json:"awaited,omitempty"`
 	// Distributions has the reference and recent distributions of the first alarms in Drift.
 	Distributions []DriftBeforeAndAfter `json:"distributions,omitempty"`
 	// Contenders lists what is being scored on the newest rows: imported and labelled versions, rival jobs that compete

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/text/errtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // PipePrefix is the key prefix of pipes, which are jobs without a model. The records store holds each pipe's definition
@@ -26,7 +27,7 @@ type PipeLeaseValue struct {
 	Lineage string `json:"lineage"`
 	// Cut is the position up to which rows have been read and their output written.
 	Cut tidemill.Cut `json:"cut,omitempty"`
-	Lag []Lag        `json:"lag,omitempty"` // lag of each partition
+	Lag []jobs.Lag   `json:"lag,omitempty"` // lag of each partition
 	// Written counts the rows appended to the target topic.
 	Written int64 `json:"written,omitempty"`
 	// Versions maps each model that the pipe calls to the version in use; 0 means the constant baseline.
@@ -41,7 +42,7 @@ type PipeLeaseValue struct {
 	// LeftOut counts the rows that were not written, by reason. DescribeOmittedRows formats the counts.
 	LeftOut map[string]int64 `json:"left_out,omitempty"`
 	// Joins holds the status of each joined table or stream.
-	Joins []JoinStatus `json:"joins,omitempty"`
+	Joins []jobs.JoinStatus `json:"joins,omitempty"`
 	// LacksRows describes the rows that a joined table has lost, or is empty.
 	LacksRows string `json:"lacks_rows,omitempty"`
 	// Outage says why the pipe lacks rows of a topic in Kafka, or is empty. Trouble repeats it.
@@ -65,27 +66,6 @@ type PipeSpace struct {
 	// EventMillis is the newest event time that such a pipe has seen, or 0.
 	EventMillis int64 `json:"event_millis,omitempty"`
 }
-
-// JoinStatus describes one look-up of a pipe. Its counts are approximate, like PipeLeaseValue.Written.
-type JoinStatus struct {
-	Name  string `json:"name"` // the table's alias, or the aggregate's name
-	Topic string `json:"topic"`
-	Keys  int64  `json:"keys,omitempty"`
-	Bytes int64  `json:"bytes,omitempty"` // estimated memory of the table
-	// NewestMillis is the latest time of a row, in Unix milliseconds, or 0. Unusable counts the rows without a key or a time.
-	NewestMillis int64 `json:"newest_millis,omitempty"`
-	Unusable     int64 `json:"unusable,omitempty"`
-	// These fields count events, as in lookup.Counts.
-	Found        int64 `json:"found,omitempty"`
-	TooEarly     int64 `json:"too_early,omitempty"`
-	Unknown      int64 `json:"unknown,omitempty"`
-	SameTime     int64 `json:"same_time,omitempty"`
-	Missed       int64 `json:"missed,omitempty"`
-	LatestMillis int64 `json:"latest_millis,omitempty"`
-}
-
-// Events returns the number of events that were joined.
-func (s *JoinStatus) Events() int64 { return s.Found + s.TooEarly + s.Unknown }
 
 // HistoryDropped is the reason why an event is left out if a joined table no longer has the rows for its time.
 const HistoryDropped = "history"
@@ -169,12 +149,6 @@ func DescribeOddLabels(counts map[string]int64) (phrases []string) {
 	return phrases
 }
 
-// Lag measures how far the reader of a partition is behind the end of its log.
-type Lag struct {
-	Rows    int64   `json:"rows"`
-	Seconds float64 `json:"seconds"` // approximate age of the oldest unread row
-}
-
 // PipeOrder is a request to start a pipe.
 type PipeOrder struct {
 	SQL      []byte
@@ -210,7 +184,7 @@ type PipeStatus struct {
 	Cut           tidemill.Cut // position up to which rows have been read and their output written
 	Read          int64        // number of rows read from Topic
 	Written       int64        // number of rows written to Into
-	Lag           []Lag        // lag of each partition; set only while the pipe runs
+	Lag           []jobs.Lag   // lag of each partition; set only while the pipe runs
 	Versions      map[string]int64
 	Waiting       int64            // number of rows whose labels may still arrive
 	Odd           map[string]int64 // labels that had no effect, by reason; see PipeLeaseValue.Odd
@@ -219,7 +193,7 @@ type PipeStatus struct {
 	Skipped       map[string]int64 // rows that were filtered out or are dead letters, by cause
 	LacksRows     string           // see PipeLeaseValue.LacksRows
 	Models        []string         // models that the pipe scores with
-	Joins         []JoinStatus
+	Joins         []jobs.JoinStatus
 	Member        string // member that runs the pipe; empty if none does
 	Trouble       string
 	Submitted     time.Time

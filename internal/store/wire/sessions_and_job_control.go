@@ -2,13 +2,13 @@ package wire
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/store/upgrade"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Session is the value of a process's session lease, which is stored under MemberPrefix.
@@ -33,7 +33,7 @@ type Session struct {
 // MayTakeOver reports whether the process can become the leader: it has the trainer role, is not leaving, and can reach
 // the object store.
 func (s *Session) MayTakeOver() bool {
-	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, StoreNode)
+	return slices.Contains(s.Roles, "trainer") && !s.Leaving && !slices.Contains(s.Unreached, jobs.StoreNode)
 }
 
 // SessionLeaseValue is a Session with the fields that only other nodes read.
@@ -106,14 +106,14 @@ type EndJob struct {
 // JobLive is the live status of a running job, which only the leading trainer has.
 type JobLive struct {
 	// Notices describe how the newest rows differ from the job's expectations.
-	Notices []Notice
-	Lag     []Lag // lag of each partition, measured within the last few seconds
+	Notices []jobs.Notice
+	Lag     []jobs.Lag // lag of each partition, measured within the last few seconds
 	// Offsets converts a position that a parameter server reports to offsets in the job's partitions. It is valid for
 	// the job generation in OffsetsOf. It is nil unless the job merges its partitions into one log (train.lanes > 0).
 	Offsets   func(tidemill.Cut) tidemill.Cut
 	OffsetsOf uint64
 	// Blocked lists pairs of nodes that cannot connect to each other, and therefore do not share the job's work.
-	Blocked []Blocked
+	Blocked []jobs.Blocked
 	// Waits describes why the job is stalled: a missing kind of node, or a response that is several seconds overdue.
 	Waits string
 	// Failures describes the steps of the job that keep failing.
@@ -134,7 +134,7 @@ type JobLive struct {
 	DeadTrouble string
 	// Shards holds the latest measurement of each shard, taken in generation ShardsOf. It is empty before the first
 	// measurement.
-	Shards   []ShardRate
+	Shards   []jobs.ShardRate
 	ShardsOf uint64
 }
 
@@ -159,91 +159,6 @@ func SummarizeManifest(m *snapshot.Manifest) *SnapshotSummary {
 	}
 }
 
-// Notice is a warning for a job's owner about its newest rows or about how its model is learning. The job still trains
-// on the rows.
-type Notice struct {
-	Kind   string `json:"kind"`
-	Column string `json:"column"`
-	What   string `json:"what"`
-	// Share is the share of the rows or requests that are affected. Only the kinds windows and requests have it.
-	Share float64 `json:"share,omitempty"`
-}
-
-// Kinds of Bottleneck. The first four follow from the job and the cluster. The others are measured.
-const (
-	BoundOneNode = "one_node" // architecture auto stays on one node
-	BoundLanes   = "lanes"    // some workers have no lane or partition
-	BoundCores   = "cores"    // the workers have many more cores than the job has lanes
-	BoundYoung   = "young"    // the job's rounds are still too small for its lanes
-	BoundWorkers = "workers"
-	BoundServers = "servers"
-	BoundStream  = "stream"
-)
-
-// Bottleneck names something that limits the rate at which a job trains.
-type Bottleneck struct {
-	Kind string `json:"kind"`
-	What string `json:"what"` // the cause, and the setting to change
-}
-
-// WindowParityCheck compares the windowed aggregates that training computes for a job's newest rows with those that a replica
-// computes for the same rows.
-type WindowParityCheck struct {
-	Rows   int64   `json:"rows"`   // number of rows compared
-	Column string  `json:"column"` // the column that differs most often; "" if none differs
-	Share  float64 `json:"share"`  // share of the rows in which that column differs
-}
-
-// Kinds of Notice, in addition to those of package columnstats.
-const (
-	NoticeNumber = "number" // a computed value is NaN for some rows, which may be intended
-	NoticeLoss   = "loss"   // the model diverges, or does worse than the constant baseline
-	NoticeMemory = "memory" // the job's tables are large and grow without a limit
-	NoticeAlerts = "alerts" // a job without a label raises far more alerts than its budget
-	NoticeFull   = "full"   // a table of such a job has no room for new values
-	NoticeGap    = "gap"    // live updates do not reach the replicas
-	NoticeDrift  = "drift"  // a column's distribution has changed; if no column is named, predictions have become worse
-
-	NoticeRepeats  = "repeats"  // many rows are duplicates
-	NoticeUnusable = "unusable" // the job has read rows, but could not train on any of them
-
-	NoticeWindows    = "windows"  // requests get other windowed aggregates than training
-	NoticeRequests   = "requests" // requests lack a column that the topic's rows have
-	NoticeOutputs    = "outputs"  // a contender lacks an output that requests ask for
-	NoticeOldWindows = "edition"  // an upgrade could not compute a window again
-)
-
-// ShardRate is the latest measurement of one shard's size and traffic.
-type ShardRate struct {
-	Shard int    `json:"shard"`
-	Owner string `json:"owner"`
-	Rows  int64  `json:"rows"` // number of parameter rows in the shard
-	// Pulled and Pushed count rows since the owner restored the shard or took it over.
-	Pulled int64 `json:"pulled"`
-	Pushed int64 `json:"pushed"`
-	// RowsPerSecond is the combined rate of pulled and pushed rows, or nil if it is not known yet.
-	RowsPerSecond *float64 `json:"rows_per_second"`
-}
-
-// StoreNode is used in place of a member id to denote the node that hosts the object store. No member has this id.
-const StoreNode = "store"
-
-// Blocked identifies a node that cannot connect to another node of the same job.
-type Blocked struct {
-	From     string `json:"from"`
-	To       string `json:"to"`
-	FromAddr string `json:"from_addr"`
-	ToAddr   string `json:"to_addr"`
-}
-
-// String describes the problem and its remedy.
-func (b Blocked) String() string {
-	if b.To == StoreNode {
-		return fmt.Sprintf("node %s (%s) cannot connect to the node that hosts the object store: open its RPC port between the two machines", b.From, b.FromAddr)
-	}
-	return fmt.Sprintf("node %s (%s) cannot connect to node %s at %s: open that port between the two machines", b.From, b.FromAddr, b.To, b.ToAddr)
-}
-
 // Trained returns the cut that a parameter server has reached, as offsets in the job's partitions, or nil if it is
 // unknown. l may be nil.
 func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
@@ -256,15 +171,6 @@ func (l *JobLive) Trained(a *tidemill.Assignment, s *Status) tidemill.Cut {
 	return l.Offsets(s.Cut)
 }
 
-// OfInputs reports whether the notice says that requests get other inputs than training, or do not fit a contender.
-func (n *Notice) OfInputs() bool {
-	return n.Kind == NoticeWindows || n.Kind == NoticeRequests || n.Kind == NoticeOutputs || n.Kind == NoticeOldWindows
-}
-
-// String describes the result.
-func (c *WindowParityCheck) String() string {
-	if c.Column == "" {
-		return fmt.Sprintf("requests get the values of training, on the newest %d rows", c.Rows)
-	}
-	return fmt.Sprintf("requests get other values than training on %.1f %% of the newest %d rows, in column %s", 100*c.Share, c.Rows, c.Column)
-}
+// LossRemedy is the advice that goes with SessionLeaseValue.Lost.
+const LossRemedy = "Append lost rows and submit lost jobs again, if you can, and check the disk. " +
+	"The folder stream-quarantine of the stream's data directory lists the losses. Delete that folder to clear this error."

@@ -9,21 +9,21 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/model/progress"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Task implements the interfaces of package tasks.
 type Task struct{}
 
 // Status returns the recent alerts of a job, and the notices that follow from them. state is nil before the job has trained.
-func (Task) Status(s *tidemill.Spec, state *progress.State) (alerts *progress.AnomalyAlertStats, notices []wire.Notice) {
+func (Task) Status(s *tidemill.Spec, state *progress.State) (alerts *jobs.AnomalyAlertStats, notices []jobs.Notice) {
 	alerts = state.RecentAnomalyAlerts(s)
 	if what := alerts.HighRateWarning(); what != "" {
-		notices = append(notices, wire.Notice{Kind: wire.NoticeAlerts, What: what})
+		notices = append(notices, jobs.Notice{Kind: jobs.NoticeAlerts, What: what})
 	}
 	if alerts.Full {
 		what := fmt.Sprintf("a table has reached train.max_rows, which is %d, so new values and keys are not counted and add nothing to scores", s.Train.MaxRows)
-		notices = append(notices, wire.Notice{Kind: wire.NoticeFull, What: what})
+		notices = append(notices, jobs.Notice{Kind: jobs.NoticeFull, What: what})
 	}
 	return alerts, notices
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/chart"
 	"github.com/tidemill/tidemill/internal/quality/history"
 	"github.com/tidemill/tidemill/internal/text/numtext"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // minPointAlerts is the number of alerts that the budget allows for the rows of one point of the chart, at least.
@@ -38,7 +39,7 @@ func (Task) OverTime(m *history.Model, windows []progress.Window) *chart.Figure 
 		}
 		share := alerts / float64(rows)
 		rate.X, rate.Y = append(rate.X, float64(w.Until)), append(rate.Y, share*per)
-		fig.Rows = append(fig.Rows, []string{numtext.Count(w.Until), fmt.Sprintf("%.0f", alerts), progress.FormatAlertRate(share)})
+		fig.Rows = append(fig.Rows, []string{numtext.Count(w.Until), fmt.Sprintf("%.0f", alerts), jobs.FormatAlertRate(share)})
 		alerts, rows = 0, 0
 	}
 	if len(rate.X) == 0 {
@@ -51,7 +52,7 @@ func (Task) OverTime(m *history.Model, windows []progress.Window) *chart.Figure 
 
 // ReasonFigures returns a chart of how many alerts had each reason as their largest, or none without reasons. alerts says
 // which alerts were counted.
-func ReasonFigures(reasons []progress.AlertReasonCount, alerts string) []chart.Figure {
+func ReasonFigures(reasons []jobs.AlertReasonCount, alerts string) []chart.Figure {
 	if len(reasons) == 0 {
 		return nil
 	}

@@ -19,15 +19,16 @@ import (
 	"github.com/tidemill/tidemill/internal/quality/evaluator"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // meter counts the alerts of a version at several budgets. A label, if the rows have one, serves only to measure.
 type meter struct {
 	evaluator *evaluator.Evaluator
 	budgets   []evaluator.AlertsAtBudget
-	hits      []int64                       // number of alerts that are anomalies, for each budget
-	found     []int64                       // number of anomalies whose tail is within each budget
-	reasons   map[detector.AlertCause]int64 // of the alerts at the job's own budget
+	hits      []int64                   // number of alerts that are anomalies, for each budget
+	found     []int64                   // number of anomalies whose tail is within each budget
+	reasons   map[jobs.AlertCause]int64 // of the alerts at the job's own budget
 }
 
 // usualWords are the texts by which a label says that a row is no anomaly.
@@ -45,7 +46,7 @@ func (Task) NewMeter(e *evaluator.Evaluator) (evaluator.Meter, error) {
 		e.Importance = false
 		e.AddNote("column importance is not measured for a model without a label; the reasons of its alerts take that place")
 	}
-	m := &meter{evaluator: e, reasons: map[detector.AlertCause]int64{}}
+	m := &meter{evaluator: e, reasons: map[jobs.AlertCause]int64{}}
 	budgets := []tidemill.OneIn{100, 1000, 10_000, e.Spec.Anomalies.Alerts}
 	slices.Sort(budgets)
 	for _, b := range slices.Compact(budgets) {

@@ -21,7 +21,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -269,7 +268,7 @@ func (d *damagedNode) recoverAndCheck(r *rand.Rand) (trained, lost int64) {
 	if missing := d.missingIDs("copy"); missing > lost+lostCopies {
 		t.Errorf("the pipe's topic lacks %d events, and %d and %d are reported as lost", missing, lost, lostCopies)
 	}
-	saysLost := func(p wire.Problem) bool {
+	saysLost := func(p jobs.Problem) bool {
 		return strings.Contains(p.What, fmt.Sprintf("topic ev has lost %d of its rows", lost))
 	}
 	if slices.ContainsFunc(job.Problems, saysLost) != (lost > 0) {

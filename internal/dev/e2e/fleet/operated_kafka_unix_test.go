@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node/page"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -87,31 +86,31 @@ func (k *kafkaReaders) submitAll() {
 		submit(name, kind, "CREATE MODEL %s WITH (%s, shards = 1, train.snapshot.every = '1s') AS SELECT %s", name, options, query)
 		k.models = append(k.models, name)
 	}
-	submit("k_logins", wire.ProblemTopic, "INSERT INTO k_logins WITH (%s) SELECT * FROM logins", kafka)
+	submit("k_logins", jobs.ProblemTopic, "INSERT INTO k_logins WITH (%s) SELECT * FROM logins", kafka)
 	for t, job := range operatedJobs {
-		name, kind := "k_"+t.Name, wire.ProblemPipe
+		name, kind := "k_"+t.Name, jobs.ProblemPipe
 		switch {
 		case job.joins():
-			k.problems[name+".rows"] = wire.ProblemTopic
+			k.problems[name+".rows"] = jobs.ProblemTopic
 		case t != task.Forecast:
-			kind = wire.ProblemTopic
+			kind = jobs.ProblemTopic
 		}
 		model(name, kind, kafka+", "+job.options, strings.Replace(job.query, "FROM logins", "FROM k_logins", 1))
 	}
 	forecast, err := k.job("k_" + task.Forecast.Name)
 	k.must(err)
-	k.problems[forecast.Topic] = wire.ProblemTopic // the pipe for the rows of 0
+	k.problems[forecast.Topic] = jobs.ProblemTopic // the pipe for the rows of 0
 
 	const window = `COUNT(*) OVER (PARTITION BY "user" ORDER BY ts RANGE BETWEEN INTERVAL '9' DAY PRECEDING AND CURRENT ROW) AS n`
 	const gate = "gate.mode = 'off'"
-	submit("k_users", wire.ProblemTopic, "INSERT INTO k_users WITH (%s) SELECT name, tier, changed, false AS __deleted FROM users", kafka)
-	model("k_table", wire.ProblemPipe, gate, `o.amount, u.tier, o.returned AS label FROM orders o ASOF LEFT JOIN k_users u ON u.name = o."user" AND o.ts >= u.changed`)
-	k.problems["k_table.rows"] = wire.ProblemPipe
+	submit("k_users", jobs.ProblemTopic, "INSERT INTO k_users WITH (%s) SELECT name, tier, changed, false AS __deleted FROM users", kafka)
+	model("k_table", jobs.ProblemPipe, gate, `o.amount, u.tier, o.returned AS label FROM orders o ASOF LEFT JOIN k_users u ON u.name = o."user" AND o.ts >= u.changed`)
+	k.problems["k_table.rows"] = jobs.ProblemPipe
 
-	submit("k_orders", wire.ProblemTopic, "INSERT INTO k_orders WITH (%s) SELECT * FROM orders", kafka)
-	submit("k_large", wire.ProblemPipe, "INSERT INTO k_large SELECT * FROM k_orders WHERE amount > 5")
+	submit("k_orders", jobs.ProblemTopic, "INSERT INTO k_orders WITH (%s) SELECT * FROM orders", kafka)
+	submit("k_large", jobs.ProblemPipe, "INSERT INTO k_large SELECT * FROM k_orders WHERE amount > 5")
 	k.trained("k_large", kafkaDays*ordersPerDay)
-	model("k_chain", wire.ProblemPipe, gate, "amount, returned AS label, "+window+" FROM k_large")
+	model("k_chain", jobs.ProblemPipe, gate, "amount, returned AS label, "+window+" FROM k_large")
 }
 
 // check returns an error unless all readers report an outage, or none does. The jobs that do not depend on Kafka must never report one.
@@ -142,11 +141,11 @@ func (k *kafkaReaders) check(outage bool) error {
 		var st jobs.Status
 		k.must(json.Unmarshal([]byte(line), &st))
 		kind, depends := k.problems[st.Job]
-		reportsOutage := func(p wire.Problem) bool {
-			return slices.Contains([]string{wire.ProblemTopic, wire.ProblemPipe, wire.ProblemRetries, wire.ProblemMissingRows}, p.Kind)
+		reportsOutage := func(p jobs.Problem) bool {
+			return slices.Contains([]string{jobs.ProblemTopic, jobs.ProblemPipe, jobs.ProblemRetries, jobs.ProblemMissingRows}, p.Kind)
 		}
 		inMetrics := metrics.Sum("tidemill_job_problem", `job="`+st.Job+`"`, `kind="`+kind+`"`) > 0
-		at := slices.IndexFunc(st.Problems, func(p wire.Problem) bool { return p.Kind == kind })
+		at := slices.IndexFunc(st.Problems, func(p jobs.Problem) bool { return p.Kind == kind })
 		inDoctor := strings.Contains(string(doctor), `"job `+st.Job+`"`)
 		onPage := at >= 0 && slices.ContainsFunc(state.Wrong, func(p page.Problem) bool { return p.Model == st.Job && p.Title == st.Problems[at].Title })
 		switch {

@@ -17,7 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/proctest"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/rules/task"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // The jobs start at submitDay, before the first checkpoint is due. The days up to backupEnd arrive while the backup runs, and those up to operatedEnd after it.
@@ -165,7 +165,7 @@ func (c *operatedCluster) finishTraining() {
 	}
 }
 
-func isMissingRows(p wire.Problem) bool { return p.Kind == wire.ProblemMissingRows }
+func isMissingRows(p jobs.Problem) bool { return p.Kind == jobs.ProblemMissingRows }
 
 // checkComputedInputs checks the inputs that the replica computes from the topics. The request's second row supplies explicit values.
 func (c *operatedCluster) checkComputedInputs(model string) error {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node/rebuild"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -74,7 +73,7 @@ func TestSharedPages(t *testing.T) {
 	if workers := slices.Compact(slices.Sorted(slices.Values(before.Lanes))); len(before.Lanes) != 8 || len(workers) != 4 {
 		t.Fatalf("the lanes are on %v", before.Lanes)
 	}
-	if !hasBound(before, wire.BoundWorkers, wire.BoundServers, wire.BoundStream) {
+	if !hasBound(before, jobs.BoundWorkers, jobs.BoundServers, jobs.BoundStream) {
 		t.Errorf("the job is bound by %+v", before.Bounds)
 	}
 	if trained := f.killWorkerAndServer("shared", rows, 4); slices.Contains(trained, 0) {
@@ -97,5 +96,5 @@ func TestSharedPages(t *testing.T) {
 
 // hasBound reports whether a job has a bound of one of the given kinds.
 func hasBound(st jobs.Status, kinds ...string) bool {
-	return slices.ContainsFunc(st.Bounds, func(b wire.Bottleneck) bool { return slices.Contains(kinds, b.Kind) })
+	return slices.ContainsFunc(st.Bounds, func(b jobs.Bottleneck) bool { return slices.Contains(kinds, b.Kind) })
 }

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -96,9 +95,9 @@ func TestCoresWithTooLittleMemoryToScore(t *testing.T) {
 	s.produce(2000, 1)
 	s.submit("teams", kerasModel, "--until-end")
 	st := s.await("teams", func(st jobs.Status) bool {
-		return problem(st, wire.ProblemScorer) != "" && st.State == tidemill.JobFinished
+		return problem(st, jobs.ProblemScorer) != "" && st.State == tidemill.JobFinished
 	})
-	t.Log(problem(st, wire.ProblemScorer))
+	t.Log(problem(st, jobs.ProblemScorer))
 	if versions, _ := s.try(nil, "versions", "teams"); strings.Contains(versions, "rejected") || st.Champion != 0 {
 		t.Errorf("version %d serves, and the decisions are:\n%s", st.Champion, versions)
 	}
@@ -106,7 +105,7 @@ func TestCoresWithTooLittleMemoryToScore(t *testing.T) {
 
 	s.start("head", nil, "--scorer-memory", "2GiB")
 	st = s.await("teams", func(st jobs.Status) bool { return finished(st) && st.Champion > 0 })
-	if problem(st, wire.ProblemScorer) != "" {
+	if problem(st, jobs.ProblemScorer) != "" {
 		t.Errorf("problems: %+v", st.Problems)
 	}
 	s.firstPrediction(s.head, st)

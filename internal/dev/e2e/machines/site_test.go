@@ -18,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/dev/launch"
 	"github.com/tidemill/tidemill/internal/dev/launch/launchtest"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
 )
@@ -148,7 +147,7 @@ func finished(st jobs.Status) bool { return st.State == tidemill.JobFinished && 
 
 // problem returns the text of a job's problem of one kind, or "".
 func problem(st jobs.Status, kind string) string {
-	if at := slices.IndexFunc(st.Problems, func(p wire.Problem) bool { return p.Kind == kind }); at >= 0 {
+	if at := slices.IndexFunc(st.Problems, func(p jobs.Problem) bool { return p.Kind == kind }); at >= 0 {
 		return st.Problems[at].What
 	}
 	return ""

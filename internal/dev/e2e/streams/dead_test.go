@@ -19,6 +19,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node/rebuild"
 	"github.com/tidemill/tidemill/internal/stream/deadletter"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 const deadJob = `
@@ -170,7 +171,7 @@ func TestDeadLettersOnce(t *testing.T) {
 }
 
 // replay sends a job's dead letters back to training.
-func replay(s *e2e.System, job, reason string, limit int) jobs.ReplayStatus {
+func replay(s *e2e.System, job, reason string, limit int) control.ReplayStatus {
 	s.T.Helper()
 	st, err := s.Jobs().ReplayDead(s.Ctx, job, reason, limit)
 	if err != nil {
@@ -217,7 +218,7 @@ func TestReplayAfterAFix(t *testing.T) {
 	}
 	s.Stop()
 	s = e2e.Start(t, dir, node.Config{})
-	var all jobs.ReplayStatus
+	var all control.ReplayStatus
 	s.Until("the job takes commands again", func() bool {
 		var err error
 		all, err = s.Jobs().ReplayDead(s.Ctx, "bad", "label", 0)

@@ -17,12 +17,11 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/eventtime"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/jobs"
@@ -213,7 +212,7 @@ train: {until_end: true, batch: 1, lanes: 1}
 		t.Errorf("without dedup, submit says: %s", notes)
 	}
 	s.Until("the running job reports the copies", func() bool {
-		return slices.ContainsFunc(s.Status("keeps").Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeRepeats })
+		return slices.ContainsFunc(s.Status("keeps").Notices, func(n jobs.Notice) bool { return n.Kind == jobs.NoticeRepeats })
 	})
 }
 
@@ -258,7 +257,7 @@ SELECT x, EXISTS (SELECT 1 FROM labels l WHERE l.id = t.id AND l.ts BETWEEN t.ts
 	}
 	for _, name := range []string{"own", "joined"} {
 		s.Until(name+" reports the drift", func() bool {
-			return slices.ContainsFunc(s.Status(name).Notices, func(n wire.Notice) bool { return n.Kind == wire.NoticeDrift && n.Column == "x" })
+			return slices.ContainsFunc(s.Status(name).Notices, func(n jobs.Notice) bool { return n.Kind == jobs.NoticeDrift && n.Column == "x" })
 		})
 	}
 }

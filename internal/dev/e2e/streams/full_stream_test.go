@@ -14,7 +14,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/jobs"
@@ -74,12 +73,12 @@ func (s *shop) submit(statement string) {
 	}
 }
 
-func (s *shop) spaceProblem(job string) wire.Problem {
+func (s *shop) spaceProblem(job string) jobs.Problem {
 	all := s.Status(job).Problems
-	if i := slices.IndexFunc(all, func(p wire.Problem) bool { return p.Kind == wire.ProblemSpace }); i >= 0 {
+	if i := slices.IndexFunc(all, func(p jobs.Problem) bool { return p.Kind == jobs.ProblemSpace }); i >= 0 {
 		return all[i]
 	}
-	return wire.Problem{}
+	return jobs.Problem{}
 }
 
 func labelJoin(interval string) string {

@@ -10,7 +10,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/kafka/brokertest"
 	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/jobs"
@@ -76,7 +75,7 @@ func checkChargedBack(t *testing.T, s *e2e.System, topic string, n int, want ...
 }
 
 func hasProblem(s *e2e.System, job, kind string) bool {
-	return slices.ContainsFunc(s.Status(job).Problems, func(p wire.Problem) bool { return p.Kind == kind })
+	return slices.ContainsFunc(s.Status(job).Problems, func(p jobs.Problem) bool { return p.Kind == kind })
 }
 
 func TestLabelsInKafka(t *testing.T) {
@@ -95,7 +94,7 @@ func TestLabelsInKafka(t *testing.T) {
 	mustSubmitPipe(t, s, join("own", "both"))
 	checkChargedBack(t, s, "labelled", 100, "3", "50")
 	checkChargedBack(t, s, "own", 100, "5")
-	s.Until("the problem of the unreadable label", func() bool { return hasProblem(s, "labelled", wire.ProblemBadRows) })
+	s.Until("the problem of the unreadable label", func() bool { return hasProblem(s, "labelled", jobs.ProblemBadRows) })
 
 	for labels, want := range map[string]string{"absent": "neither the cluster nor Kafka", "empty": "INSERT INTO empty WITH"} {
 		if _, err := submitPipe(s, join("refused", labels)); err == nil || !strings.Contains(err.Error(), want) {
@@ -130,7 +129,7 @@ func TestNoNegativeLabelsWhileKafkaIsAway(t *testing.T) {
 	retry.Sleep(s.Ctx, time.Second)
 	s.Add("payments", paymentsCSV(200, 400))
 	s.Until("the problems", func() bool {
-		return hasProblem(s, "direct", wire.ProblemTopic) && hasProblem(s, "labelled", wire.ProblemPipe)
+		return hasProblem(s, "direct", jobs.ProblemTopic) && hasProblem(s, "labelled", jobs.ProblemPipe)
 	})
 	retry.Sleep(s.Ctx, 6*time.Second) // until requests have failed
 	c.Set(brokertest.Healthy)
@@ -155,7 +154,7 @@ func TestOutageEndsOnQuietTopic(t *testing.T) {
 	s.Pause("payments")
 	c.Set(brokertest.Frozen)
 	s.Resume("payments")
-	s.Until("the problem", func() bool { return hasProblem(s, "payments", wire.ProblemTopic) })
+	s.Until("the problem", func() bool { return hasProblem(s, "payments", jobs.ProblemTopic) })
 	c.Set(brokertest.Healthy)
 	s.Until("the end of the problem", func() bool { return len(s.Status("payments").Problems) == 0 })
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/quality/columnstats"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/produce"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 const noticed = `
@@ -59,8 +59,8 @@ func TestRenamedColumnIsNoticed(t *testing.T) {
 	}
 	add("amounts", 2000, 2900)
 	// columns returns only the notices about columns, because the job may also report that there is nothing to learn.
-	columns := func() []wire.Notice {
-		return slices.DeleteFunc(s.Status("m").Notices, func(n wire.Notice) bool { return n.Kind != columnstats.Column })
+	columns := func() []jobs.Notice {
+		return slices.DeleteFunc(s.Status("m").Notices, func(n jobs.Notice) bool { return n.Kind != columnstats.Column })
 	}
 	s.Until("the job says what is missing", func() bool {
 		last := columns()
@@ -86,9 +86,9 @@ func TestNotNumbersAreNoticed(t *testing.T) {
 		sp.Where, sp.Train.UntilEnd = "amount >= 200", false // keep the job running until its rows have been checked
 	}))
 	s.Until("the job counts what is no number", func() bool {
-		var all []wire.Notice
+		var all []jobs.Notice
 		for _, n := range s.Status("m").Notices {
-			if n.Kind == wire.NoticeNumber {
+			if n.Kind == jobs.NoticeNumber {
 				all = append(all, n)
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -23,7 +22,7 @@ func TestRepeatedHistoryIsReported(t *testing.T) {
 	history := timedEvents(r, 500, time.Now().Add(-time.Hour), time.Second, 3)
 	s := e2e.Start(t, t.TempDir(), node.Config{})
 	reports := func(job string) bool {
-		return slices.ContainsFunc(s.Status(job).Problems, func(p wire.Problem) bool { return p.Kind == wire.NoticeRepeats })
+		return slices.ContainsFunc(s.Status(job).Problems, func(p jobs.Problem) bool { return p.Kind == jobs.NoticeRepeats })
 	}
 	sendEvents(s, "sent", 3, history)
 	if notes := submitText(s, "model: live\nstream: {topic: sent}\n"+onX); strings.Contains(notes, "repeated") || reports("live") {

@@ -14,10 +14,9 @@ import (
 
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
-	"github.com/tidemill/tidemill/judge/gate"
+	"github.com/tidemill/tidemill/trainer/judge"
+	"github.com/tidemill/tidemill/trainer/judge/gate"
 )
 
 // logins returns rows of 30 users who each keep to one of ten countries, as CSV. country may choose another one for a row.
@@ -40,7 +39,7 @@ func submitAnomalies(t *testing.T, s *e2e.System, name, topic, alerts, train str
 }
 
 func hasNotice(s *e2e.System, job, kind string) bool {
-	return slices.ContainsFunc(s.Status(job).Problems, func(p wire.Problem) bool { return p.Kind == kind })
+	return slices.ContainsFunc(s.Status(job).Problems, func(p jobs.Problem) bool { return p.Kind == kind })
 }
 
 // The bits depend neither on the partitions nor on a restart. A pipe finds the anomalies of a backlog that the model has
@@ -117,12 +116,12 @@ func TestAnomaliesInAnIncident(t *testing.T) {
 		first, alert = ask()
 		return alert
 	})
-	if hasNotice(s, "odd", wire.NoticeAlerts) {
+	if hasNotice(s, "odd", jobs.NoticeAlerts) {
 		t.Errorf("a notice before the flood: %v", s.Status("odd").Alerts)
 	}
 
 	s.Add("logins", string(logins(4096, 5120, func(int, int) int { return 99 })))
-	s.Until("the notice", func() bool { return hasNotice(s, "odd", wire.NoticeAlerts) })
+	s.Until("the notice", func() bool { return hasNotice(s, "odd", jobs.NoticeAlerts) })
 	s.Until("a live update", func() bool {
 		score, _ := ask()
 		return score < first/2
@@ -165,7 +164,7 @@ func TestFullTableOfAnomalies(t *testing.T) {
 		a := s.Status("odd").Alerts
 		return a != nil && s.Status("odd").Progress.Examples == 6000
 	})
-	if a := s.Status("odd").Alerts; !hasNotice(s, "odd", wire.NoticeFull) || a.ShareOfRows() > 0.02 {
+	if a := s.Status("odd").Alerts; !hasNotice(s, "odd", jobs.NoticeFull) || a.ShareOfRows() > 0.02 {
 		t.Errorf("%v, with the problems %v", a, s.Status("odd").Problems)
 	}
 }

@@ -229,7 +229,7 @@ func TestAutoServes(t *testing.T) {
 	defer some.Rows.Release()
 	for name := range labels {
 		st := s.Finish(name)
-		late := st.Validation.Since(0)
+		late := s.Validation(name).Since(0)
 		t.Logf("%s: loss %.4f, of a constant %.4f; of versions %.4f, %.4f", name, st.Progress.Loss, st.Progress.PriorLoss, late.Loss, late.PriorLoss)
 		if !(st.Progress.Loss < 0.8*st.Progress.PriorLoss) || !(late.Loss < 0.8*late.PriorLoss) || st.Champion == 0 {
 			t.Errorf("%s: %+v, %+v, champion %d", name, st.Progress, late, st.Champion)

@@ -18,7 +18,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
+	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/worker"
 )
 
@@ -119,12 +119,12 @@ func TestAdviceForIdleCores(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var bounds []wire.Bottleneck
+		var bounds []jobs.Bottleneck
 		s.Until("the job has a bound", func() bool {
 			bounds = s.Status(model).Bounds
 			return len(bounds) > 0
 		})
-		if at := slices.IndexFunc(bounds, func(b wire.Bottleneck) bool { return b.Kind == wire.BoundCores }); at >= 0 {
+		if at := slices.IndexFunc(bounds, func(b jobs.Bottleneck) bool { return b.Kind == jobs.BoundCores }); at >= 0 {
 			bound = bounds[at].What
 		}
 		return advice.FindStringSubmatch(strings.Join(st.Notes, "\n")), bound

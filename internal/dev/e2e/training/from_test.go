@@ -9,7 +9,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/spec"
-	"github.com/tidemill/tidemill/internal/model/warmstart"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/jobs"
@@ -78,7 +77,7 @@ func TestFromSavepointSameDigest(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if st.From == nil || st.From.Savepoint != "middle" || st.From.Digest != kept.Digest || st.Examples != 1200 {
+				if st.From == nil || st.From.Savepoint != "middle" || st.From.Digest != kept.Digest.String() || st.Examples != 1200 {
 					t.Errorf("%s: starts from %+v with %d examples", c.model, st.From, st.Examples)
 				}
 				check(c.model, s.Finish(c.model))
@@ -146,7 +145,7 @@ func TestFromIntoAChangedSpec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(st.Carried) == 0 || st.Carried[0].Action != warmstart.Dropped {
+	if len(st.Carried) == 0 || st.Carried[0].Action != jobs.Dropped {
 		t.Errorf("what is dropped does not come first: %v", st.Carried)
 	}
 	end := s.Finish("changed")

@@ -11,7 +11,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -50,7 +49,7 @@ func TestHotRowsAreKept(t *testing.T) {
 	csv := zipfData(rows)
 	type result struct {
 		st      jobs.Status
-		hottest wire.ShardRate
+		hottest jobs.ShardRate
 	}
 	run := func(t *testing.T, staleness, hotRows, hotBatches int) (r result) {
 		s := e2e.Start(t, t.TempDir(), node.Config{Slots: 2})

@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
@@ -109,7 +109,7 @@ func TestModelsLearn(t *testing.T) {
 	defer some.Rows.Release()
 	for _, c := range cases {
 		st := s.Finish(c.model)
-		late := st.Validation.Since(modelRows / 2 * 3 / 5) // Since takes an offset per partition, and the topic has two partitions
+		late := s.Validation(c.model).Since(modelRows / 2 * 3 / 5) // Since takes an offset per partition, and the topic has two partitions
 		ratio := late.Loss / late.PriorLoss
 		t.Logf("%-12s loss %.4f, of the last %d %.4f, prior %.4f; champion %d", c.model, st.Progress.Loss, late.Examples, late.Loss, late.PriorLoss, st.Champion)
 		if st.Examples != modelRows || !(ratio < c.most) {

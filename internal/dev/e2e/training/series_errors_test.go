@@ -8,7 +8,7 @@ import (
 
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // A finished job's status names a small series that is far off, also after a restart. Its history has no keys.
@@ -31,7 +31,7 @@ func TestWorstSeriesInStatus(t *testing.T) {
 	if w := got.Worst[0]; w.Key != "store erratic" || w.ScaledError < 0.5 || w.Baseline < 0.5 || w.Baseline > 1.2 || got.ScaledError < w.ScaledError/3 {
 		t.Errorf("got %+v", *got)
 	}
-	if jobs.Now(&st).Served.Series != nil {
+	if control.Now(&st).Served.Series != nil {
 		t.Error("the history has the keys of series")
 	}
 

@@ -17,7 +17,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/job/spec"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -301,7 +300,7 @@ func TestVersionLeftOnHistoryIsStale(t *testing.T) {
 	s.Finish("shop")
 	s.Submit(s.job("shop", "{topic: live, from: latest}", e2e.MakeJobUnbounded))
 	s.Until("the version is stale", func() bool {
-		return slices.ContainsFunc(s.Status("shop").Problems, func(p wire.Problem) bool { return p.Kind == wire.ProblemMissingRows })
+		return slices.ContainsFunc(s.Status("shop").Problems, func(p jobs.Problem) bool { return p.Kind == jobs.ProblemMissingRows })
 	})
 }
 

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/model/predict"
-	"github.com/tidemill/tidemill/internal/net/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/node/rebuild"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
@@ -159,7 +159,7 @@ func TestTensorFlowGraph(t *testing.T) {
 		})
 		s.Submit(doc)
 		st := s.Finish("graph")
-		late := st.Validation.Since(rows / 2 * 3 / 5)
+		late := s.Validation("graph").Since(rows / 2 * 3 / 5)
 		t.Logf("loss %.4f, of the last %d %.4f, prior %.4f; champion %d, %d rows aside", st.Progress.Loss, late.Examples, late.Loss, late.PriorLoss, st.Champion, st.BadRows)
 		if st.Examples != rows || !(late.Loss < 0.7*late.PriorLoss) {
 			t.Errorf("%d examples, late loss %.4f, prior %.4f", st.Examples, late.Loss, late.PriorLoss)

@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/registry"
-	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // Data that a running job needs cannot be deleted. After the job and the model are deleted, nothing serves. A new job
@@ -34,7 +34,7 @@ func TestDeleteJobAndModel(t *testing.T) {
 	}
 	job(false)
 	s.Until("a version serves", func() bool { return s.Serving().Live("power") > 0 })
-	for _, kind := range []string{jobs.DeletesJob, jobs.DeletesModel} {
+	for _, kind := range []string{control.DeletesJob, control.DeletesModel} {
 		if _, err := s.Jobs().Delete(t.Context(), kind, "power", false, "me"); !errors.Is(err, tidemill.ErrConflict) {
 			t.Errorf("a %s that is in use: %v", kind, err)
 		}
@@ -42,21 +42,21 @@ func TestDeleteJobAndModel(t *testing.T) {
 	s.End("power")
 	s.Finish("power")
 	before := versions()
-	would, err := s.Jobs().Delete(t.Context(), jobs.DeletesModel, "power", true, "me")
+	would, err := s.Jobs().Delete(t.Context(), control.DeletesModel, "power", true, "me")
 	if err != nil || would.Versions != len(before) || would.Serves == 0 || would.Bytes == 0 || would.Deleted || len(versions()) != len(before) {
 		t.Fatalf("what would go: %+v %v", would, err)
 	}
-	if d, err := s.Jobs().Delete(t.Context(), jobs.DeletesModel, "power", false, "me"); err != nil || !d.Deleted {
+	if d, err := s.Jobs().Delete(t.Context(), control.DeletesModel, "power", false, "me"); err != nil || !d.Deleted {
 		t.Fatalf("%+v %v", d, err)
 	}
 	s.Until("nothing serves", func() bool { return s.Serving().Live("power") == 0 })
-	if d, err := s.Jobs().Delete(t.Context(), jobs.DeletesJob, "power", false, "me"); err != nil || !d.Deleted || d.Snapshots == 0 {
+	if d, err := s.Jobs().Delete(t.Context(), control.DeletesJob, "power", false, "me"); err != nil || !d.Deleted || d.Snapshots == 0 {
 		t.Fatalf("%+v %v", d, err)
 	}
 	if jobs, err := s.Jobs().Names(t.Context()); err != nil || len(jobs) > 0 || len(versions()) > 0 {
 		t.Fatalf("left: jobs %v, versions %v, %v", jobs, versions(), err)
 	}
-	for _, kind := range []string{jobs.DeletesJob, jobs.DeletesModel} {
+	for _, kind := range []string{control.DeletesJob, control.DeletesModel} {
 		if _, err := s.Jobs().Delete(t.Context(), kind, "power", false, "me"); !errors.Is(err, tidemill.ErrNotFound) {
 			t.Errorf("a %s that is not there: %v", kind, err)
 		}

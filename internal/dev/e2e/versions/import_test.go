@@ -21,7 +21,8 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/system/process"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 )
 
 // customers generates rows like the training data of the model files (internal/compute/foreign/testdata/make.py). If inverted
@@ -82,13 +83,13 @@ func upload(s *e2e.System, name string, data []byte) string {
 	return sum
 }
 
-func tryImport(s *e2e.System, model, name string, o jobs.Import) (jobs.Imported, error) {
+func tryImport(s *e2e.System, model, name string, o control.Import) (control.Imported, error) {
 	s.T.Helper()
 	o.Model, o.File, o.By, o.Sum = model, name, "tester", upload(s, name, foreignFile(s.T, name))
 	return s.Jobs().Import(s.Ctx, &o)
 }
 
-func imports(s *e2e.System, model, name string, o jobs.Import) jobs.Imported {
+func imports(s *e2e.System, model, name string, o control.Import) control.Imported {
 	s.T.Helper()
 	out, err := tryImport(s, model, name, o)
 	if err != nil {
@@ -125,14 +126,14 @@ func TestImport(t *testing.T) {
 	s.Submit(e2e.Parse(t, []byte(`{model: trained, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}, train: {snapshot: {every: 1s}}}`), e2e.MakeJobUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("trained").Champion > 0 })
 	numbers := []string{"amount", "age", "score"}
-	files := map[string]jobs.Import{
+	files := map[string]control.Import{
 		"lightgbm_binary.txt": {}, "xgboost_binary.json": {}, "sklearn_forest.onnx": {Columns: numbers, Positive: "attack"}, "catboost_binary.onnx": {Columns: numbers}, "torch_network.onnx": {Columns: numbers},
 	}
 	for name, o := range files {
 		o.Topic, o.Label = "rows", "y"
 		imports(s, strings.Split(name, "_")[0], name, o)
 	}
-	beside := imports(s, "trained", "lightgbm_binary.txt", jobs.Import{})
+	beside := imports(s, "trained", "lightgbm_binary.txt", control.Import{})
 	if beside.Against == 0 || len(beside.Notes) != 2 || !strings.Contains(beside.Notes[0], "class 1 is taken to mean y = 1") || !strings.Contains(beside.Notes[1], "--check") {
 		t.Errorf("beside the job: %+v", beside)
 	}
@@ -148,13 +149,13 @@ func TestImport(t *testing.T) {
 	s.Until("an import without a job is withdrawn", func() bool { v := s.Versions("lightgbm")[0]; return v.Withdrawn && len(v.Constant) == 1 })
 	recent(s, "lightgbm", 1, 1200)
 
-	if _, err := s.Jobs().Import(s.Ctx, &jobs.Import{Model: "nothing", File: "x.txt", Sum: strings.Repeat("0", 64)}); err == nil || !strings.Contains(err.Error(), "--topic") {
+	if _, err := s.Jobs().Import(s.Ctx, &control.Import{Model: "nothing", File: "x.txt", Sum: strings.Repeat("0", 64)}); err == nil || !strings.Contains(err.Error(), "--topic") {
 		t.Errorf("a model without a version: %v", err)
 	}
 	if _, err := s.Jobs().SubmitFrom(s.Ctx, e2e.Parse(t, []byte(`{model: other, stream: {topic: rows}, label: {column: y}}`), nil), jobs.From{Name: fmt.Sprintf("trained@%d", beside.Version)}); err == nil || !strings.Contains(err.Error(), "imported") {
 		t.Errorf("a job that starts from a file: %v", err)
 	}
-	if _, err := s.Jobs().Delete(s.Ctx, jobs.DeletesModel, "lightgbm", false, "tester"); err != nil {
+	if _, err := s.Jobs().Delete(s.Ctx, control.DeletesModel, "lightgbm", false, "tester"); err != nil {
 		t.Fatal(err)
 	}
 	s.Until("a deleted model is not followed any more", func() bool {
@@ -211,7 +212,7 @@ func TestFollowed(t *testing.T) {
 	s.Submit(e2e.Parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y}, features: [{column: score}], architecture: {kind: logistic}}`), nil))
 	own := s.Finish("m").Champion
 	s.Promote("m", own, "no import is to serve")
-	made := imports(s, "m", "lightgbm_binary.txt", jobs.Import{})
+	made := imports(s, "m", "lightgbm_binary.txt", control.Import{})
 	s.Until("the file is followed", func() bool { return len(contenders(s, "m")) == 2 })
 	text, places, labels := drawnFrom(t, rng, truth, two, 1500)
 	s.Add("rows", text)
@@ -271,7 +272,7 @@ func TestImportClasses(t *testing.T) {
 		said := libraryPredictions(t, model+".csv")
 		text, _, _ := drawnFrom(t, rng, said, classes, 300)
 		s.Add(model, text)
-		imports(s, model, name, jobs.Import{Topic: model, Label: "y"})
+		imports(s, model, name, control.Import{Topic: model, Label: "y"})
 		text, places, labels := drawnFrom(t, rng, said, classes, 1000)
 		s.Add(model, text)
 		loss := 0.0
@@ -283,7 +284,7 @@ func TestImportClasses(t *testing.T) {
 		}
 		s.Until(model+" serves", func() bool { return s.Serving().Live(model) == 1 })
 	}
-	if _, err := tryImport(s, "lightgbm_classes", "lightgbm_binary.txt", jobs.Import{}); err == nil || !strings.Contains(err.Error(), "has 3 classes") {
+	if _, err := tryImport(s, "lightgbm_classes", "lightgbm_binary.txt", control.Import{}); err == nil || !strings.Contains(err.Error(), "has 3 classes") {
 		t.Errorf("a file of two classes: %v", err)
 	}
 }
@@ -303,7 +304,7 @@ func TestImportRegression(t *testing.T) {
 	s.Add("rows", rows(0))
 	s.Submit(e2e.Parse(t, []byte(`{model: m, stream: {topic: rows}, label: {column: y, type: regression, offset: -7.5}, features: [{column: score}], architecture: {kind: linear}}`), nil))
 	s.Finish("m")
-	made := imports(s, "m", "xgboost_dart.json", jobs.Import{})
+	made := imports(s, "m", "xgboost_dart.json", control.Import{})
 	if want := libraryPredictions(t, "xgboost_dart.csv")[0][0]; math.Abs(float64(made.Answers[0])-want) > 1e-4 {
 		t.Errorf("it answers %v, XGBoost %v", made.Answers[0], want)
 	}
@@ -311,7 +312,7 @@ func TestImportRegression(t *testing.T) {
 	if q := recent(s, "m", made.Version, 40); math.Abs(q.Loss-0.25) > 1e-4 || q.AUC != nil {
 		t.Errorf("labels are 0.25 above its predictions: %+v", q)
 	}
-	if _, err := tryImport(s, "m", "lightgbm_binary.txt", jobs.Import{}); err == nil || !strings.Contains(err.Error(), "import a regressor") {
+	if _, err := tryImport(s, "m", "lightgbm_binary.txt", control.Import{}); err == nil || !strings.Contains(err.Error(), "import a regressor") {
 		t.Errorf("a classifier: %v", err)
 	}
 }
@@ -364,7 +365,7 @@ func TestImportBesideADelay(t *testing.T) {
 	s.Add("rows", customers(rng, 2000, false))
 	s.Submit(e2e.Parse(t, []byte("{model: m, stream: {topic: rows}, label: {column: y, delay: 50 rows}, features: [{column: score}], architecture: {kind: auto}}"), e2e.MakeJobUnbounded))
 	s.Until("the job's model serves", func() bool { return s.Status("m").Champion > 0 })
-	file := imports(s, "m", "lightgbm_binary.txt", jobs.Import{})
+	file := imports(s, "m", "lightgbm_binary.txt", control.Import{})
 	s.Until("the file is under test", func() bool { return len(contenders(s, "m")) == 2 })
 	s.Add("rows", customers(rng, 1500, false))
 	s.Until("the file serves", func() bool { return s.Serving().Live("m") == file.Version })

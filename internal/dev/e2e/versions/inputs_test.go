@@ -13,7 +13,6 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/e2e"
 	"github.com/tidemill/tidemill/internal/dev/testrun"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/serving"
 )
@@ -113,11 +112,11 @@ func TestClientDropsAColumn(t *testing.T) {
 	s.accept(fmt.Sprintf(shopJob, "{column: shop}, {column: card}"), nil)
 	s.serves("fraud")
 	s.ask(200, map[string]any{"shop": "s1", "card": "c1"})
-	if got := s.notice("fraud", wire.NoticeRequests, "card"); got != "" {
+	if got := s.notice("fraud", jobs.NoticeRequests, "card"); got != "" {
 		t.Fatal(got)
 	}
 	s.ask(200, map[string]any{"shop": "s1"})
-	s.Until("a notice names the column", func() bool { return s.notice("fraud", wire.NoticeRequests, "card") != "" })
+	s.Until("a notice names the column", func() bool { return s.notice("fraud", jobs.NoticeRequests, "card") != "" })
 	s.shows("/metrics", `tidemill_requests_lacking_ratio{column="card",model="fraud"} 1`)
 	s.shows("/metrics", `tidemill_serving_missing_inputs_total{column="card",model="fraud"} 2000`)
 	s.shows("/page/state", "Missing inputs")
@@ -136,12 +135,12 @@ func TestClientWritesKeysDifferently(t *testing.T) {
 	}
 	s.serves("fraud")
 	s.ask(200, map[string]any{"shop": "s1"})
-	if got := s.notice("fraud", wire.NoticeRequests, "s.kind"); got != "" {
+	if got := s.notice("fraud", jobs.NoticeRequests, "s.kind"); got != "" {
 		t.Fatal(got)
 	}
 	s.ask(200, map[string]any{"shop": "S1"})
 	s.Until("a notice names the table", func() bool {
-		return strings.Contains(s.notice("fraud", wire.NoticeRequests, "s.kind"), "looked up in topic shops")
+		return strings.Contains(s.notice("fraud", jobs.NoticeRequests, "s.kind"), "looked up in topic shops")
 	})
 }
 
@@ -176,7 +175,7 @@ func TestTakeoverWaitsForAColumn(t *testing.T) {
 			s.accept(fmt.Sprintf(shopJob, "{column: shop}, {column: card}"), nil)
 			s.serves("fraud")
 			s.ask(40, map[string]any{"shop": "s1"})
-			s.Until("the requests are reported", func() bool { return s.notice("fraud", wire.NoticeRequests, "card") != "" })
+			s.Until("the requests are reported", func() bool { return s.notice("fraud", jobs.NoticeRequests, "card") != "" })
 			c.begin(s)
 			more := func() {
 				s.Add("payments", s.payments(300))
@@ -186,7 +185,7 @@ func TestTakeoverWaitsForAColumn(t *testing.T) {
 				d, err := s.Serving().Describe(s.Ctx, "fraud", "")
 				return err == nil && slices.ContainsFunc(d.Inputs, func(f serving.Field) bool { return f.Name == "refunded" })
 			}
-			s.Until("a notice names the column", func() bool { more(); return s.notice("fraud", wire.NoticeRequests, "refunded") != "" || tookOver() })
+			s.Until("a notice names the column", func() bool { more(); return s.notice("fraud", jobs.NoticeRequests, "refunded") != "" || tookOver() })
 			for range 6 {
 				more()
 			}
@@ -216,7 +215,7 @@ func TestWrongTopicToFollow(t *testing.T) {
 	for model, follow := range map[string]string{"right": "", "itself": ", follow: settled", "unrelated": ", follow: others"} {
 		notes := strings.Join(s.accept(fmt.Sprintf(countedJob, model, "settled"+follow), nil).Notes, "\n")
 		st := s.Status(model)
-		if wrong := follow != ""; st.Windows == nil || (st.Windows.Share > 0) != wrong || strings.Contains(notes, `column "n"`) != wrong || (s.notice(model, wire.NoticeWindows, "n") != "") != wrong {
+		if wrong := follow != ""; st.Windows == nil || (st.Windows.Share > 0) != wrong || strings.Contains(notes, `column "n"`) != wrong || (s.notice(model, jobs.NoticeWindows, "n") != "") != wrong {
 			t.Errorf("%s: %v, with the notes %s", model, st.Windows, notes)
 		}
 	}

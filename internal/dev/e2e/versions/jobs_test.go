@@ -13,7 +13,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/jobs/api"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 // TestJobByCalls controls and observes a job's whole life cycle through typed calls only.
@@ -27,7 +27,7 @@ func TestJobByCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	c := api.NewClient(conn, "tester")
+	c := control.NewClient(conn, "tester")
 	st, err := c.Submit(s.Ctx, &jobs.Submission{YAML: spec.Write(doc.Spec), File: "job.yaml"})
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestJobByCalls(t *testing.T) {
 	if err != nil || len(happened) == 0 || happened[0].Kind != "submitted" || happened[0].At.IsZero() {
 		t.Errorf("events %+v, %v", happened, err)
 	}
-	if gone, err := c.Delete(s.Ctx, jobs.DeletesJob, job, true); err != nil || gone.Deleted || gone.Snapshots == 0 || gone.Savepoints[0] != "done" {
+	if gone, err := c.Delete(s.Ctx, control.DeletesJob, job, true); err != nil || gone.Deleted || gone.Snapshots == 0 || gone.Savepoints[0] != "done" {
 		t.Errorf("would delete %+v, %v", gone, err)
 	}
 	if _, err := c.DeleteSavepoint(s.Ctx, job, "done"); err != nil {

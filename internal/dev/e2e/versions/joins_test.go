@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/topics/topicspb"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 const joinedModel = `CREATE MODEL %s WITH (architecture.kind = 'logistic') AS
@@ -85,7 +86,7 @@ func TestOtherModelsOnJoinedRows(t *testing.T) {
 	submitStatement(s, fmt.Sprintf(joinedModel, "m", "c.plan"), "")
 	submitStatement(s, fmt.Sprintf(joinedModel, "rival", "c.age"), "m")
 	submitStatement(s, `{model: file, stream: {topic: m.rows}, label: {column: y}, architecture: {kind: logistic}, gate: {mode: "off"}}`, "")
-	imports(s, "imported", "sklearn_forest.onnx", jobs.Import{Topic: "m.rows", Label: "y", Columns: []string{"amount", "c.age", "c.score"}, Positive: "attack"})
+	imports(s, "imported", "sklearn_forest.onnx", control.Import{Topic: "m.rows", Label: "y", Columns: []string{"amount", "c.age", "c.score"}, Positive: "attack"})
 	s.Promote("imported", 1, "to try it")
 	models := []string{"rival", "file", "imported"}
 
@@ -118,11 +119,11 @@ func TestOtherModelsOnJoinedRows(t *testing.T) {
 			t.Errorf("before %s is deleted: %v", model, err)
 		}
 		if model != "imported" {
-			if _, err := s.Jobs().Delete(s.Ctx, jobs.DeletesJob, model, false, "tester"); err != nil {
+			if _, err := s.Jobs().Delete(s.Ctx, control.DeletesJob, model, false, "tester"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if _, err := s.Jobs().Delete(s.Ctx, jobs.DeletesModel, model, false, "tester"); err != nil {
+		if _, err := s.Jobs().Delete(s.Ctx, control.DeletesModel, model, false, "tester"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -36,7 +36,7 @@ func TestRatings(t *testing.T) {
 	if st.Examples != 100_000 {
 		t.Errorf("%d examples", st.Examples)
 	}
-	second := st.Validation.Since(50_000)
+	second := s.Validation("ratings").Since(50_000)
 	t.Logf("all %+v", st.Progress)
 	t.Logf("second half %+v", second)
 	if second.Examples != 50_000 || second.AUC < 0.765 {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/jobs"
 )
 
@@ -77,7 +76,7 @@ func TestTakeoverWaitsForQuantiles(t *testing.T) {
 	}
 	s.Until("a notice names the quantiles", func() bool {
 		more()
-		return s.notice("fraud", wire.NoticeOutputs, "") != ""
+		return s.notice("fraud", jobs.NoticeOutputs, "") != ""
 	})
 	for range 3 {
 		more()

@@ -36,5 +36,5 @@ var rules = []rule{
 }
 
 func (r *rule) disablingEdits() []overlay.Edit {
-	return []overlay.Edit{{File: "judge/gate/" + r.file, Old: r.old, New: r.new}}
+	return []overlay.Edit{{File: "trainer/judge/gate/" + r.file, Old: r.old, New: r.new}}
 }

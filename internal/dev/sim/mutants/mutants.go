@@ -160,14 +160,14 @@ var mutants = []mutant{
 		return`}}, nil, true},
 	{"deposed run stays deposed", []sourceEdit{{"trainer/leadership.go",
 		`	if !r.deposed && `, `	if r.deposed || `}}, nil, true},
-	{"decision without evidence", []sourceEdit{{"judge/gate/line.go",
+	{"decision without evidence", []sourceEdit{{"trainer/judge/gate/line.go",
 		`By: byGate, Evidence: checks,`, `By: byGate, Evidence: checks[:0],`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.
-		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = checks`},
+		{"trainer/judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = checks`},
 	}, nil, false},
-	{"interrupted step left incomplete", []sourceEdit{{"judge/gate/interrupted_step.go", `	if !l.interrupted {`, `	if true {`}}, nil, false},
+	{"interrupted step left incomplete", []sourceEdit{{"trainer/judge/gate/interrupted_step.go", `	if !l.interrupted {`, `	if true {`}}, nil, false},
 	{"anchor retired", []sourceEdit{{"internal/store/registry/retention_rule.go", `	stay[anchor] = true`, `	_ = anchor`}}, nil, false},
-	{"manual choice forgotten in a restart", []sourceEdit{{"judge/gate/line.go",
+	{"manual choice forgotten in a restart", []sourceEdit{{"trainer/judge/gate/line.go",
 		`l.s.Kept, l.s.ByHand = c, true`, `l.s.Kept, l.s.ByHand = c, false`}}, nil, false},
 	{"optimizer step per push", []sourceEdit{{"ps/core/core.go",
 		`c.ledger[e.partition].floor, i+1 < len(c.gathered))`, `c.ledger[e.partition].floor, i < 0)`}}, []string{"-staleness", "0"}, false},
@@ -196,20 +196,20 @@ var mutants = []mutant{
 	{"second partition is not merged", []sourceEdit{{"trainer/core/planned_changes.go",
 		`order.InitialLaneOffsets(&c.assignment) != nil {`, `len(order.InitialLaneOffsets(&c.assignment)) < 0 {`}}, nil, false},
 	{"gate: publishes without evidence", []sourceEdit{
-		{"judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
+		{"trainer/judge/gate/line.go", `tidemill.Published, why, l.evidence(Passed))`, `tidemill.Published, why, nil)`},
 		// A takeover replaces one check of the evidence, and would panic on an empty list.
-		{"judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = slices.Clone(checks)`},
+		{"trainer/judge/gate/line.go", `checks[slices.IndexFunc(checks, func(c tidemill.Check) bool { return c.Name == CheckLine })] = evidence`, `_ = slices.Clone(checks)`},
 	}, gateTest, true},
-	{"gate: a restart loses the count of rows", []sourceEdit{{"judge/gate/line.go",
+	{"gate: a restart loses the count of rows", []sourceEdit{{"trainer/judge/gate/line.go",
 		`		l.s = s.clone()
 `, `		l.s = s.clone()
 		l.s.Judged /= 2
 `}}, gateTest, true},
-	{"gate: the baseline never gives way again", []sourceEdit{{"judge/gate/line_losses.go",
+	{"gate: the baseline never gives way again", []sourceEdit{{"trainer/judge/gate/line_losses.go",
 		`debtShare*s.Debt`, `1e9*s.Debt`}}, gateTest, true},
-	{"gate: a worse challenger takes over", []sourceEdit{{"judge/gate/challenger.go",
+	{"gate: a worse challenger takes over", []sourceEdit{{"trainer/judge/gate/challenger.go",
 		`		own := nats(losses[row])`, `		own := nats(losses[row]) / 4`}}, gateTest, true},
-	{"gate: rows are scored by the first version for good", []sourceEdit{{"judge/internal/line/gate_driver.go",
+	{"gate: rows are scored by the first version for good", []sourceEdit{{"trainer/judge/internal/line/gate_driver.go",
 		`	p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})`, `	if len(p.heads) == 0 {
 		p.heads = append(p.heads, versionScoringTurn{newest, from, p.cutOfLoadedVersion(newest)})
 	}`}}, gateTest, true},

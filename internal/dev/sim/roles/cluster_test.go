@@ -17,11 +17,11 @@ import (
 	"github.com/tidemill/tidemill/internal/net/lease"
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
-	"github.com/tidemill/tidemill/jobs"
-	"github.com/tidemill/tidemill/judge"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/serving"
 	"github.com/tidemill/tidemill/trainer"
+	"github.com/tidemill/tidemill/trainer/control"
+	"github.com/tidemill/tidemill/trainer/judge"
 	"github.com/tidemill/tidemill/worker"
 )
 
@@ -63,7 +63,7 @@ type life struct {
 	member  tidemill.Member
 	ps      *ps.Server
 	trainer *trainer.Trainer
-	jobs    *jobs.Service
+	jobs    *control.Service
 }
 
 func newCluster(t *testing.T, seed uint64) *cluster {
@@ -265,7 +265,7 @@ func (p *process) run(l *life, s *lease.Session) {
 			Judge:  j,
 			Member: l.member, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.source(), PS: psOf, Logger: c.log.With("of", l.member.ID),
 		})
-		l.jobs = jobs.New(jobs.Config{
+		l.jobs = control.New(control.Config{
 			Member: l.member.ID, Records: p.records, Sessions: p.sessions, Bucket: c.bucket, Source: c.stream, PS: psOf, Leader: l.trainer, Logger: c.log.With("of", l.member.ID),
 		})
 		roles.Go(func() { _ = l.trainer.Run(l.ctx) })
@@ -306,7 +306,7 @@ func (c *cluster) life(member string) *life {
 }
 
 // leader returns the job service of a trainer that considers itself the leader, or nil if there is none.
-func (c *cluster) leader() *jobs.Service {
+func (c *cluster) leader() *control.Service {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.lives {

@@ -33,9 +33,9 @@ import (
 	"github.com/tidemill/tidemill/internal/store/wire"
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 	"github.com/tidemill/tidemill/internal/system/retry"
-	"github.com/tidemill/tidemill/jobs"
 	"github.com/tidemill/tidemill/ps"
 	"github.com/tidemill/tidemill/trainer"
+	"github.com/tidemill/tidemill/trainer/control"
 	"github.com/tidemill/tidemill/worker"
 )
 
@@ -142,7 +142,7 @@ func cpuTime(t *testing.T) time.Duration {
 }
 
 // join starts n nodes, and returns the leading trainer's job service, which accepts commands.
-func (s *scale) join(ctx context.Context, n int) *jobs.Service {
+func (s *scale) join(ctx context.Context, n int) *control.Service {
 	psOf := func(_ context.Context, m tidemill.Member) (wire.PS, error) {
 		return countedPS{s.servers[m.ID], &s.training}, nil
 	}
@@ -174,7 +174,7 @@ func (s *scale) join(ctx context.Context, n int) *jobs.Service {
 		}).Run)
 	}
 	retry.Sleep(ctx, time.Second)
-	return jobs.New(jobs.Config{Member: lead.ID, Records: s.records, Sessions: s.sessions, Bucket: s.bucket, Source: s.stream, PS: psOf, Leader: s.trainer, Logger: s.log})
+	return control.New(control.Config{Member: lead.ID, Records: s.records, Sessions: s.sessions, Bucket: s.bucket, Source: s.stream, PS: psOf, Leader: s.trainer, Logger: s.log})
 }
 
 // start runs a node: its session lease, its watch of job records, and its role.
@@ -203,7 +203,7 @@ func (s *scale) start(ctx context.Context, m tidemill.Member, role string, run f
 func scaleJob(i int) string { return fmt.Sprintf("job-%04d", i) }
 
 // submit creates n topics, and a job on each.
-func (s *scale) submit(ctx context.Context, to *jobs.Service, n int) {
+func (s *scale) submit(ctx context.Context, to *control.Service, n int) {
 	for i := range n {
 		topic, err := s.stream.Create(ctx, scaleJob(i), scalePartitions, schema)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Kind is the main way in which a feature's value is unusual, such as new, high or rare in combination with other values.
@@ -39,16 +40,13 @@ func kindCount(s *tidemill.Spec) int {
 	return int(Burst)
 }
 
-// ratePart is the value of AlertCause.Part for a burst of the whole stream. Such a burst is attributed to the column of the event time.
-const ratePart = "rate"
-
 // termFeatures returns the feature to which each component of a job's score is attributed. The job's own features come first. A job that
 // finds bursts has up to two more components: one for a burst of the whole stream, and one for a burst of a key. They are attributed to the
 // event time and to the key's first column.
 func termFeatures(s *tidemill.Spec) []tidemill.FeatureSpec {
 	all := slices.Clip(s.Features)
 	if task.HasIncidents(s) && s.Time.Column != "" {
-		all = append(all, tidemill.FeatureSpec{Column: s.Time.Column, Part: ratePart})
+		all = append(all, tidemill.FeatureSpec{Column: s.Time.Column, Part: jobs.PartRate})
 		if by := s.Anomalies.By; len(by) > 0 {
 			all = append(all, tidemill.FeatureSpec{Column: by[0]})
 		}
@@ -64,16 +62,9 @@ type FeatureContribution struct {
 	Kind  Kind
 }
 
-// AlertCause names a column that raised a row's score, and the way in which its value is unusual.
-type AlertCause struct {
-	Column string `json:"column"`
-	Part   string `json:"part,omitempty"` // for a feature derived from a timestamp, the calendar part, such as half_hour
-	Reason string `json:"reason"`
-}
-
 // DecodeAlertCause unpacks engine.AnomalyFinding.Reason, an integer that combines a feature's index and a Kind. ok is false if the job has
 // no such feature.
-func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
+func DecodeAlertCause(s *tidemill.Spec, reason int) (c jobs.AlertCause, ok bool) {
 	features, kinds := termFeatures(s), kindCount(s)
 	if reason < 0 || reason/kinds >= len(features) {
 		return c, false
@@ -81,33 +72,17 @@ func DecodeAlertCause(s *tidemill.Spec, reason int) (c AlertCause, ok bool) {
 	return alertCauseOfFeature(&features[reason/kinds], Kind(reason%kinds)), true
 }
 
-func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) AlertCause {
-	return AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
+func alertCauseOfFeature(f *tidemill.FeatureSpec, k Kind) jobs.AlertCause {
+	return jobs.AlertCause{Column: ReasonColumn(f), Part: f.Part, Reason: k.String()}
 }
 
 // ReasonColumn returns the name under which a feature appears in an alert's reasons. This is the name of the feature's column. A feature
 // cross has no column, so it appears under its own name.
 func ReasonColumn(f *tidemill.FeatureSpec) string { return cmp.Or(f.Column, f.Name) }
 
-// displayName returns the words for the cause in a sentence, such as "country" or "the hour of ts".
-func (c AlertCause) displayName() string {
-	switch c.Part {
-	case "":
-		return c.Column
-	case tidemill.PartHalfHour:
-		return "the hour of " + c.Column
-	case ratePart:
-		return "all rows"
-	}
-	return "the " + c.Part + " of " + c.Column
-}
-
-// String returns a phrase such as "country: unusual for key".
-func (c AlertCause) String() string { return c.displayName() + ": " + c.Reason }
-
 // AlertReason is one entry of the output column "why": a cause, the row's value, and the amount that it adds to the score.
 type AlertReason struct {
-	AlertCause
+	jobs.AlertCause
 	Value        json.RawMessage `json:"value"`
 	Contribution float64         `json:"contribution"`
 }
@@ -229,10 +204,10 @@ func DescribeReasons(why []byte, key string) string {
 		for _, r := range reasons {
 			switch {
 			case r.Reason != kind || r.Contribution < minorReason*reasons[0].Contribution:
-			case r.Part == ratePart:
+			case r.Part == jobs.PartRate:
 				subjects = append(subjects, "the stream")
 			default:
-				subjects = append(subjects, r.displayName()+" "+formatJSONValue(r.Value))
+				subjects = append(subjects, r.DisplayName()+" "+formatJSONValue(r.Value))
 			}
 		}
 		if subjects == nil {

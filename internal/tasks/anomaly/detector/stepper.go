@@ -6,6 +6,7 @@ import (
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/compute/engine"
 	"github.com/tidemill/tidemill/internal/input/feature"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // Stepper scores batches of examples, and in Step also computes their updates of the counts. Each batch is first passed to Derive,
@@ -366,7 +367,7 @@ func (s *Stepper) FeatureContributions(i int) []FeatureContribution {
 }
 
 // LargestCause returns the cause of the largest score component of example i of the last batch.
-func (s *Stepper) LargestCause(i int) AlertCause {
+func (s *Stepper) LargestCause(i int) jobs.AlertCause {
 	cause, _ := DecodeAlertCause(s.model.spec, s.result.Findings[i].Reason)
 	return cause
 }

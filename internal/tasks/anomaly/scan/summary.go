@@ -8,6 +8,7 @@ import (
 	"github.com/tidemill/tidemill/internal/model/incident"
 	"github.com/tidemill/tidemill/internal/model/progress"
 	"github.com/tidemill/tidemill/internal/tasks/anomaly/detector"
+	"github.com/tidemill/tidemill/jobs"
 )
 
 // listed is the number of the most unusual rows, and of the most unusual incidents, that a Summary lists.
@@ -32,7 +33,7 @@ type Summary struct {
 	Unusual []UnusualRow
 
 	rows, alerts int64
-	reasons      map[detector.AlertCause]int64
+	reasons      map[jobs.AlertCause]int64
 	log          incident.Log
 	dropped      []incident.Incident // the most unusual of the incidents that log no longer has
 }
@@ -40,7 +41,7 @@ type Summary struct {
 // add adds the batch that step has just scored. positions holds the index of each of its rows in the input.
 func (s *Summary) add(step *detector.Stepper, e *detector.AlertExplainer, positions []int64) {
 	if s.reasons == nil {
-		s.reasons = map[detector.AlertCause]int64{}
+		s.reasons = map[jobs.AlertCause]int64{}
 	}
 	for i, position := range positions {
 		if step.IsAlert(i) {
@@ -72,8 +73,8 @@ func firstInOrder[T any](all []T, compare func(a, b T) int) []T {
 func (s *Summary) Rows() int64 { return s.rows }
 
 // Alerts returns the figures of all rows, for a job with the given budget.
-func (s *Summary) Alerts(budget tidemill.OneIn) *progress.AnomalyAlertStats {
-	return &progress.AnomalyAlertStats{
+func (s *Summary) Alerts(budget tidemill.OneIn) *jobs.AnomalyAlertStats {
+	return &jobs.AnomalyAlertStats{
 		Alerts: s.alerts, Rows: s.rows, Budget: budget, Reasons: progress.MostFrequentAlertReasons(s.reasons), AllAlerts: s.alerts, AllIncidents: s.log.Count,
 	}
 }

@@ -1,0 +1,56 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+
+	"github.com/tidemill/tidemill"
+	"github.com/tidemill/tidemill/internal/input/used"
+	"github.com/tidemill/tidemill/internal/stream/source"
+)
+
+// inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.
+func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
+	job := *j.doc.Spec
+	k := job.Stream.Kafka
+	if k == nil {
+		return nil
+	}
+	isAsHost := false
+	if j.host != nil && j.host.Stream.Kafka != nil { // a rival reads the same rows as its model
+		host, own := j.host.Stream.Kafka, *k
+		own.Deletes = cmp.Or(own.Deletes, host.Deletes)
+		if own.Schema == nil {
+			own.Schema = host.Schema
+		}
+		if own.Format == host.Format && own.Proto == host.Proto { // submit may have set these
+			own.Message, own.Avro, own.KeySchema, own.PlainRecords = cmp.Or(own.Message, host.Message), cmp.Or(own.Avro, host.Avro), host.KeySchema, host.PlainRecords
+			given := *k
+			given.Message, given.Avro, job.Stream.Kafka = own.Message, own.Avro, &given
+		}
+		if host.Updates == tidemill.ChangeKeep {
+			own.Updates = cmp.Or(own.Updates, host.Updates)
+		}
+		if isAsHost = reflect.DeepEqual(&own, host); isAsHost {
+			job.Stream.Kafka = &own
+		}
+	}
+	k, notes, err := source.CompleteJobKafkaSpec(ctx, j.svc.cfg.Source, &job)
+	if err != nil {
+		return openTopicError(j.doc, err)
+	}
+	if isAsHost { // the model of an early release reads deletes without saying so
+		k.Deletes = j.host.Stream.Kafka.Deletes
+	}
+	j.out.Notes = append(j.out.Notes, notes...)
+	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
+	return nil
+}
+
+// markUnusedKafkaColumns marks the columns of a Kafka topic that the job turns out not to use.
+func (j *pendingJob) markUnusedKafkaColumns(context.Context) error {
+	s := j.doc.Spec
+	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
+	return nil
+}
