@@ -25,7 +25,7 @@ func (v *version) newestEvent() follow.EventTimes {
 	return follow.NewestEvent(v.model.Spec(), v.model.Version(), pages, appended, time.Now())
 }
 
-// omitsEventTime reports whether a request lacks the input with the event time. place is the result of matchInputsToColumns.
+// omitsEventTime reports whether a request lacks the input with the event time. place is as in matchedInputs.
 func (v *version) omitsEventTime(place []int) (omits bool) {
 	for c, p := range place {
 		if role := v.columns[c].role; role == roleTime || role == roleNow {
@@ -39,19 +39,19 @@ func (v *version) omitsEventTime(place []int) (omits bool) {
 }
 
 // beyondData returns Answer.BeyondData for a request that gets the default time at.
-func (v *version) beyondData(c *Call, place []int, at time.Time) (gap time.Duration) {
+func (v *version) beyondData(in *matchedInputs, at time.Time) (gap time.Duration) {
 	s := v.model.Spec()
-	if v.windows != nil && !v.suppliesAllAggregates(place) {
+	if v.windows != nil && !v.suppliesAllAggregates(in.place) {
 		gap = follow.BeyondData(s, at, v.newestEvent().Time, v.model.WindowPlan().Longest())
 	}
-	if gap > 0 || !c.looksUp() {
+	if gap > 0 || !in.looksUp() {
 		return gap
 	}
 	var few [4]*lookup.Table
 	var newest int64
 	var window time.Duration
 	for i, table := range v.lookups.tables.AppendCurrent(few[:0]) {
-		if l := &v.lookups.all[i]; l.Aggregate != nil && l.Time != "" && !c.skippedLookups[i] {
+		if l := &v.lookups.all[i]; l.Aggregate != nil && l.Time != "" && !in.skippedLookups[i] {
 			newest = max(newest, table.Stats().Newest, v.model.Version().Watermark)
 			window = max(window, l.Back+l.Aggregate.Within)
 		}
@@ -76,12 +76,11 @@ func optionalEventTimeColumn(m *predict.Model) string {
 	return name
 }
 
-// addEventTime appends the current time as the event time to a request that lacks it. place is the result of matchInputsToColumns,
-// and is updated.
-func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.Time) []Input {
+// addEventTime returns a request's inputs and their places, with the current time as the event time if the request lacks it.
+func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.Time) ([]Input, []int) {
 	at := slices.IndexFunc(v.columns, func(c inputColumn) bool { return c.role == roleNow })
 	if at < 0 || place[at] != 0 {
-		return inputs
+		return inputs, place
 	}
 	c := &v.columns[at]
 	number, text := follow.EncodeTime(c.elem, c.times, now)
@@ -91,6 +90,7 @@ func (v *version) addEventTime(inputs []Input, place []int, rows int, now time.T
 	} else {
 		one = binary.LittleEndian.AppendUint64(nil, uint64(number))
 	}
+	place = slices.Clone(place)
 	place[at] = len(inputs) + 1
-	return append(inputs, Input{Name: c.name, Datatype: c.datatype, Shape: []int64{int64(rows)}, Raw: slices.Repeat(one, rows)})
+	return append(inputs, Input{Name: c.name, Datatype: c.datatype, Shape: []int64{int64(rows)}, Raw: slices.Repeat(one, rows)}), place
 }

@@ -11,7 +11,7 @@
 // if a record says so. A version that cannot be loaded leaves the serving one untouched, and loading never makes a
 // replica unready.
 //
-// Protocols call into prediction_call.go and model_description.go. answer_request.go, compute_queue.go and shared_graph_calls.go
-// process a Call, input_tensor.go and input_column.go convert tensors to columns, and served_model.go and
+// Protocols call into prediction_call.go and model_description.go. answer_request.go lists the steps of a Call, compute_queue.go
+// and shared_graph_calls.go give it its turn, input_tensor.go and input_column.go convert tensors to columns, and served_model.go and
 // follow_champions.go own the versions.
 package serving

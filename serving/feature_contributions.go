@@ -27,19 +27,18 @@ const ContributionsName = "contributions"
 // predictions.
 const maxExplained = 64
 
-// removeOutputIfRequested removes a built-in output from the outputs that a call requests, and reports whether it was requested. A
-// column of the same name that the version computes takes precedence.
-func (v *version) removeOutputIfRequested(c *Call, name string) bool {
-	at := slices.Index(c.Made, name)
+// withoutBuiltInOutput returns the requested outputs without a built-in one, and whether that was among them. A column of the same name
+// that the version computes takes precedence.
+func (v *version) withoutBuiltInOutput(outputs []string, name string) (others []string, found bool) {
+	at := slices.Index(outputs, name)
 	if at < 0 || v.hasOwnOutput(name) {
-		return false
+		return outputs, false
 	}
-	c.Made = slices.Delete(slices.Clone(c.Made), at, at+1)
-	return true
+	return slices.Concat(outputs[:at], outputs[at+1:]), true
 }
 
 // maxContributionPredictions returns an upper bound on the number of predictions that a call with contributions needs.
-func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
+func (v *version) maxContributionPredictions(o *requestedOutputs, rows int) (int, error) {
 	if task.OwnContributions.In(v.model.Spec()) { // its contributions cost nothing
 		return rows, nil
 	}
@@ -47,10 +46,10 @@ func (v *version) maxContributionPredictions(c *Call, rows int) (int, error) {
 		return 0, tidemill.Invalid("the request asks for the contributions of %d rows", "ask about at most 64 rows at a time", rows)
 	}
 	each := 1
-	if c.background != nil {
-		each += attribution.ShapleyPredictionCount(len(v.model.Columns()), int(c.background.rows.NumRows()))
+	if o.background != nil {
+		each += attribution.ShapleyPredictionCount(len(v.model.Columns()), int(o.background.rows.NumRows()))
 	}
-	if c.words {
+	if o.words {
 		each += len(v.textFeatures()) * attribution.WordsScored
 	}
 	return rows * each, nil

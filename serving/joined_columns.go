@@ -77,8 +77,8 @@ func newVersionLookups(v *version, set *tables.Set) *versionLookups {
 	return j
 }
 
-// plan marks in needed the keys of the look-ups that a request needs, and returns the other look-ups. place is as for
-// version.matchInputsToColumns, and needed is indexed like it.
+// plan marks in needed the keys of the look-ups that a request needs, and returns the other look-ups. place is as in
+// matchedInputs, and needed is indexed like it.
 func (j *versionLookups) plan(place []int, needed []bool) (skip []bool) {
 	skip = make([]bool, len(j.all))
 	for i := range slices.Backward(j.all) {
@@ -104,16 +104,16 @@ func (v *version) errMissingJoinedColumns(place []int, needed []bool) error {
 
 // addJoinedColumns returns a request's rows with the joined columns that they lack, and with the nulls of the partial columns filled in.
 // The caller releases both rows and the result.
-func (v *version) addJoinedColumns(c *Call, h *requestBuffers, rows arrow.RecordBatch, partial []string, now time.Time) (arrow.RecordBatch, error) {
-	if len(partial) == 0 {
-		return v.lookUp(h, lookup.Events{Rows: rows, Now: now, Skip: c.skippedLookups}, nil)
+func (v *version) addJoinedColumns(h *requestBuffers, rows arrow.RecordBatch, nulls *nullInputs, now time.Time) (arrow.RecordBatch, error) {
+	if len(nulls.partial) == 0 {
+		return v.lookUp(h, lookup.Events{Rows: rows, Now: now, Skip: nulls.skippedLookups}, nil)
 	}
 	rows.Retain()
 	for i := range v.lookups.all { // one at a time, because a partial column may be the key of a later look-up
 		l := v.lookups.all[i : i+1]
-		own := slices.DeleteFunc(slices.Clone(partial), func(name string) bool { return lookup.Giving(l, name) == nil })
+		own := slices.DeleteFunc(slices.Clone(nulls.partial), func(name string) bool { return lookup.Giving(l, name) == nil })
 		skip := slices.Repeat([]bool{true}, len(v.lookups.all))
-		skip[i] = c.skippedLookups[i]
+		skip[i] = nulls.skippedLookups[i]
 		joined, err := addAndFillColumns(rows, own, func(in arrow.RecordBatch) (arrow.RecordBatch, error) {
 			return v.lookUp(h, lookup.Events{Rows: in, Now: now, Skip: skip}, func(row int) bool { return bringsColumns(rows, row, l[0].Columns) })
 		})
@@ -150,6 +150,3 @@ func bringsColumns(rows arrow.RecordBatch, row int, columns []tidemill.LookupCol
 		return len(at) == 0 || rows.Column(at[0]).IsNull(row)
 	})
 }
-
-// looksUp reports whether the request needs a look-up.
-func (c *Call) looksUp() bool { return slices.Contains(c.skippedLookups, false) }

@@ -42,8 +42,8 @@ type Cell struct {
 const maxUnreadValue = 1024
 
 // newSampled returns the record of a call.
-func newSampled(ctx context.Context, c *Call, a *Answer, at time.Time) Sampled {
-	s := Sampled{At: at, ID: c.ID, FirstRow: c.FirstRow, Features: c.features, Answer: *a}
+func newSampled(ctx context.Context, c *Call, features []string, a *Answer, at time.Time) Sampled {
+	s := Sampled{At: at, ID: c.ID, FirstRow: c.FirstRow, Features: features, Answer: *a}
 	s.Made = nil
 	if ids := metadata.ValueFromIncomingContext(ctx, RequestIDHeader); s.ID == "" && len(ids) > 0 {
 		s.ID = ids[0]
@@ -52,15 +52,15 @@ func newSampled(ctx context.Context, c *Call, a *Answer, at time.Time) Sampled {
 }
 
 // rowsAsJSON returns the value of Sampled.Features. batch has the inputs that the version reads.
-func (c *Call) rowsAsJSON(batch arrow.RecordBatch) []string {
+func rowsAsJSON(batch arrow.RecordBatch, inputs []Input, unread []inputUnusedByVersion) []string {
 	n := int(batch.NumRows())
 	var names []string
 	var keys [][]byte
 	var values [][][]byte
-	for _, u := range c.tally.unread {
+	for _, u := range unread {
 		if !slices.Contains(names, u.column) {
 			key, _ := json.Marshal(u.column) // a string always has a JSON form
-			names, keys, values = append(names, u.column), append(keys, key), append(values, c.Inputs[u.input].valuesAsJSON(n))
+			names, keys, values = append(names, u.column), append(keys, key), append(values, inputs[u.input].valuesAsJSON(n))
 		}
 	}
 	objects := make([]string, n)

@@ -25,15 +25,19 @@ func keepsNulls(ctx context.Context, c *Call) bool {
 	return strings.HasPrefix(c.Version, holdPrefix) && len(metadata.ValueFromIncomingContext(ctx, tensor.FillNullsHeader)) == 0
 }
 
+// nullInputs says which nulls of a request the server replaces with computed values.
+type nullInputs struct {
+	partial      []string // the columns with such nulls
+	given        []int    // like matchedInputs.place, with the partial columns marked as not sent
+	absentInputs          // for the columns that are not given
+}
+
 // planNullInputs chooses the request columns whose nulls the server replaces with computed values, and the joins that are needed to compute
-// them. Only optional columns qualify: windowed aggregates and joined columns.
-//
-// place maps the model's columns to the request's inputs. planNullInputs returns the names of the chosen columns (partial), and the same
-// mapping with these columns marked as not sent (given).
-func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) (partial []string, given []int) {
-	given = place
-	if c.keepsNulls || (v.windows == nil && v.lookups == nil) {
-		return nil, given
+// them. Only optional columns qualify: windowed aggregates and joined columns. place maps the model's columns to the request's inputs.
+func (r *admittedRequest) planNullInputs(batch arrow.RecordBatch, place []int, absent absentInputs) nullInputs {
+	v, plan := r.version, nullInputs{given: place, absentInputs: absent}
+	if r.keepsNulls || (v.windows == nil && v.lookups == nil) {
+		return plan
 	}
 	for i, sent := range batch.Columns() {
 		if sent.NullN() == 0 {
@@ -44,15 +48,13 @@ func (v *version) planNullInputs(c *Call, batch arrow.RecordBatch, place []int) 
 		if !isAggregate && !v.columns[at].joined {
 			continue
 		}
-		without, skipped := slices.Clone(given), c.skippedLookups
+		without := slices.Clone(plan.given)
 		without[at] = 0
-		if v.checkRequiredInputs(c, without, v.suppliesAllAggregates(without)) != nil {
-			c.skippedLookups = skipped
-			continue
+		if absent, err := v.planAbsentInputs(r.call, r.derived, without); err == nil {
+			plan = nullInputs{append(plan.partial, batch.ColumnName(i)), without, absent}
 		}
-		partial, given = append(partial, batch.ColumnName(i)), without
 	}
-	return partial, given
+	return plan
 }
 
 // addAndFillColumns appends the columns that batch lacks, and fills in the nulls of the columns named in partial. The function add computes

@@ -10,15 +10,13 @@ import (
 
 // This file handles a request for some outputs of a graph, such as one of two towers, that omits the inputs of the others.
 
-// omitIgnoredInputs accepts the missing inputs that the requested outputs ignore, and returns the others.
-func (v *version) omitIgnoredInputs(c *Call, missing []string) (needed []string) {
-	read := v.model.ColumnsReadBy(c.Made)
+// omitIgnoredInputs returns the missing inputs that become null, and those among them that the requested outputs need after all.
+func (v *version) omitIgnoredInputs(outputs, missing []string) (omitted, needed []string) {
+	read := v.model.ColumnsReadBy(outputs)
 	if read == nil {
-		return missing
+		return nil, missing
 	}
-	c.omitted = missing
-	c.tally, c.sampled = requestColumnPresence{}, false // the request says nothing about those for predictions
-	return slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !slices.Contains(read, name) })
+	return missing, slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !slices.Contains(read, name) })
 }
 
 // withNullColumns returns a batch with some more of the version's columns, all null. The caller releases it.

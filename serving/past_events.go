@@ -26,7 +26,7 @@ import (
 //   - Reading the topic for a request. One request could then read a whole window's rows, while live requests wait.
 
 // refusePastEvents returns an error for the first row that needs one of the lost values. sent holds the columns of the request, and
-// place is the result of matchInputsToColumns.
+// place is as in matchedInputs.
 //
 // A null usually asks the replica for the value. In a request with all aggregates, the null of a past event is the value that it had.
 func (v *version) refusePastEvents(lost []windowed.LostValue, sent arrow.RecordBatch, place []int) error {

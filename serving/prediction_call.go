@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/peer"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/rules/task"
 )
 
-// Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream.
+// Call is a prediction request, independent of the protocol. It has one tensor for each column of the stream. The server changes none of
+// its fields, but may decode the inputs in place.
 type Call struct {
 	Protocol string // name of the protocol in metrics
 	Model    string
@@ -29,23 +27,8 @@ type Call struct {
 	AllOutputs bool
 	// OnlyMade is true if the request does not want the prediction. It may then omit the inputs that a graph's outputs in Made ignore.
 	OnlyMade bool
-	omitted  []string // the inputs that such a request has omitted
 	// Others names columns that the client has, and would send if the version read them.
 	Others []string
-
-	explains   bool               // the request asks for column contributions
-	words      bool               // the request asks for word contributions
-	background *shapleyBackground // background rows for contributions; nil if the constant baseline answers
-	made       []Made
-	tally      requestColumnPresence // its field model is nil if the request is not counted
-	stale      int                   // number of rows beyond the label delay, if the replica has computed their aggregates
-	beyondData time.Duration         // see Answer.BeyondData
-	// skippedLookups marks the version's look-ups that the request does not need.
-	skippedLookups []bool
-	keepsNulls     bool // the result of the function keepsNulls
-	readable       readCheck
-	sampled        bool
-	features       []string // for a sampled request, each row as a JSON object
 }
 
 // Answer holds Rows × Outputs predictions of one version.
@@ -101,135 +84,38 @@ func outputDatatype(offset float64) string {
 // serving version has become worse than the baseline and no better version exists yet.
 func (a *Answer) Constant() bool { return a.Version == 0 }
 
-// Call answers a request. It may change the inputs.
+// Call answers a request.
 func (s *Server) Call(ctx context.Context, c *Call) (a *Answer, err error) {
 	start := s.cfg.Now()
-	var m *servedModel
-	trial := isTrial(ctx)
-	defer func() {
-		if trial {
-			return
-		}
-		rows, label, end := 0, "", s.cfg.Now()
-		if a != nil {
-			rows = a.Rows
-		}
-		if m != nil {
-			label = m.name
-			m.traffic.countRequest(a, err, end.Sub(start), end)
-		}
-		s.metrics.countRequest(label, c.Protocol, err, rows, end.Sub(start))
-	}()
-	from := clientIdentity(ctx, c.Client)
-	defer func() { err = s.withRetryAfter(err) }()
-	if a, ok := ctx.Value(requestAdmission{}).(*requestAdmission); ok {
-		from = a.client
-		s.queue.recordRequestReadDuration(start.Sub(a.at))
-		defer func() {
-			if errors.Is(err, errLate) || errors.Is(err, errOverloaded) {
-				s.recordRefusalLatency(a.at)
-			}
-		}()
+	arrival, _ := ctx.Value(requestAdmission{}).(*requestAdmission)
+	if arrival != nil {
+		s.queue.recordRequestReadDuration(start.Sub(arrival.at))
 	}
-	if m, err = s.authorizedModelFor(ctx, Predict, c.Model, c.Version); err != nil {
-		return nil, err
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	default:
-		return nil, s.overloadedError()
-	}
-	v, err := s.acquireVersion(ctx, m, c.Version)
-	if err != nil {
-		return nil, err
-	}
-	defer v.release()
-	c.sampled = s.cfg.OnSampled != nil && !trial && rand.Float64() < s.cfg.Sample
-	created, watermark := v.freshness()
-	stale := s.cfg.MaxStaleness > 0 && s.cfg.Now().Sub(watermarkOrCreationTime(created, watermark)) > s.cfg.MaxStaleness+expectedWatermarkLag(v.model.Spec())
-	if stale && s.cfg.RefuseStale {
-		return nil, fmt.Errorf("version %d of model %s is stale: it was trained on events up to %s: %w", v.number, m.name, watermarkOrCreationTime(created, watermark).UTC().Format(time.RFC3339), tidemill.ErrUnavailable)
-	}
-	c.keepsNulls = keepsNulls(ctx, c)
-	c.readable = s.readCheckFor(ctx, v)
-	for _, name := range c.Made {
-		if err := c.readable(name); err != nil {
-			return nil, err
-		}
-	}
-	if c.AllOutputs {
-		for _, f := range c.readable.allowed(v.defaultOutputs()) {
-			c.Made = append(c.Made, f.Name)
-		}
-	}
-	c.explains, c.words = v.removeOutputIfRequested(c, ContributionsName), v.removeOutputIfRequested(c, wordsName)
-	if c.explains || c.words {
-		if err := task.Contributions.Check(v.model.Spec(), "model "+m.name); err != nil {
-			return nil, err
-		}
-	}
-	if (c.explains || c.words) && v.model.Outputs() > 1 && v.classes == nil {
-		return nil, tidemill.Invalid("model %s has no contributions, because it predicts several numbers", "leave them out", m.name)
-	}
-	if c.explains && v.constant == nil && !task.OwnContributions.In(v.model.Spec()) {
-		err := m.guard(func() (err error) {
-			c.background, err = s.shapleyBackgroundFor(ctx, m, v)
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	// Commands that score a file hold the version, and send rows that are not those of clients.
-	if !trial && !c.explains && !c.words && !strings.HasPrefix(c.Version, holdPrefix) {
-		c.tally = requestColumnPresence{server: s, model: m}
-	}
-	grown := s.Growth()
-	defer grown.Release()
-	added := func(name string) (string, bool) { return s.lookUpTopicColumn(ctx, m, v, name) }
-	err = m.guard(func() (err error) {
-		a, err = v.answerRetryingStaleRows(ctx, c, func() (*Answer, error) { return v.answerRequest(ctx, m.name, from, c, s.queue, &grown, added) })
-		return err
-	})
+	m, err := s.authorizedModelFor(ctx, Predict, c.Model, c.Version)
 	if err == nil {
-		a.Created, a.Watermark, a.Stale = created, watermark, stale || a.Stale || s.missingRows(v, c.looksUp()) != nil
-		if c.sampled {
-			s.cfg.OnSampled(newSampled(ctx, c, a, s.cfg.Now()))
-		}
+		a, err = s.answer(ctx, m, c)
+	}
+	if arrival != nil && (errors.Is(err, errLate) || errors.Is(err, errOverloaded)) {
+		s.recordRefusalLatency(arrival.at)
+	}
+	err = s.withRetryAfter(err)
+	if !isTrial(ctx) {
+		s.countCall(m, c.Protocol, start, a, err)
 	}
 	return a, err
 }
 
-// freshness returns the version's creation time and its watermark, the time up to which it has seen every event. The
-// watermark is zero if it is unknown.
-func (v *version) freshness() (created, watermark time.Time) {
-	made := v.model.Version()
-	if made.Watermark > 0 {
-		watermark = time.UnixMilli(made.Watermark)
+// countCall records a request in the metrics. m is nil if the request names no model that its caller may use, and a is nil after an error.
+func (s *Server) countCall(m *servedModel, protocol string, start time.Time, a *Answer, err error) {
+	rows, label, end := 0, "", s.cfg.Now()
+	if a != nil {
+		rows = a.Rows
 	}
-	return made.Created, watermark
-}
-
-// expectedWatermarkLag returns how far a job's watermark trails the present even if the job is caught up, that is, has trained
-// on every row whose label can have arrived.
-func expectedWatermarkLag(s *tidemill.Spec) time.Duration {
-	if s.Label.Delay.Time > 0 { // a label join waits for late rows too
-		return s.Label.Delay.Time + 2*s.Time.MaxOutOfOrder
+	if m != nil { // only existing models may become metric labels
+		label = m.name
+		m.traffic.countRequest(a, err, end.Sub(start), end)
 	}
-	return s.Time.MaxOutOfOrder
-}
-
-// watermarkOrCreationTime returns the time up to which a version reflects events: its watermark if that is known, and otherwise its
-// creation time.
-func watermarkOrCreationTime(created, watermark time.Time) time.Time {
-	if watermark.IsZero() {
-		return created
-	}
-	return watermark
+	s.metrics.countRequest(label, protocol, err, rows, end.Sub(start))
 }
 
 // errOverloaded is wrapped by the error that Server.overloadedError returns.
@@ -316,14 +202,7 @@ func (s *Server) Known(ctx context.Context, v Verb, model string) error {
 
 // Refused records in the metrics a request that failed before its protocol could convert it to a Call.
 func (s *Server) Refused(ctx context.Context, model, protocol string, start time.Time, err error) {
-	if isTrial(ctx) {
-		return
+	if !isTrial(ctx) {
+		s.countCall(s.model(model), protocol, start, nil, err)
 	}
-	end := s.cfg.Now()
-	if m := s.model(model); m != nil {
-		m.traffic.countRequest(nil, err, end.Sub(start), end)
-	} else {
-		model = "" // only existing models may become metric labels
-	}
-	s.metrics.countRequest(model, protocol, err, 0, end.Sub(start))
 }

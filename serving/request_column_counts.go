@@ -20,13 +20,6 @@ import (
 // This file counts the columns that requests have, including those that the answering version does not read. The gate
 // needs these to decide whether another model may take over.
 
-// requestColumnPresence is a request's share of the counts.
-type requestColumnPresence struct {
-	server *Server
-	model  *servedModel
-	unread []inputUnusedByVersion
-}
-
 // inputUnusedByVersion is an input for a column of the topic that the version does not read.
 type inputUnusedByVersion struct {
 	column string
@@ -40,16 +33,17 @@ type columnPresenceCounters struct {
 	missing []prometheus.Counter // nil for optional columns
 }
 
-// addToCounters adds a request to the model's counts. batch holds the decoded inputs, and place is the result
-// of version.matchInputsToColumns. The slice values is reused and returned.
-func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.RecordBatch, place []int, values []skew.Value) []skew.Value {
-	all, k, rows := &n.model.requests, &v.counters, int(batch.NumRows())
+// countColumns adds a request to the model's counts. batch holds the decoded inputs, and place and unread are as in matchedInputs. The
+// slice values is reused and returned.
+func (r *admittedRequest) countColumns(batch arrow.RecordBatch, place []int, unread []inputUnusedByVersion, values []skew.Value) []skew.Value {
+	v, c := r.version, r.call
+	all, k, rows := &r.model.requests, &v.counters, int(batch.NumRows())
 	k.once.Do(func() {
 		k.slots, k.missing = make([]int, len(v.columns)), make([]prometheus.Counter, len(v.columns))
 		for i := range v.columns {
 			k.slots[i] = all.ColumnIndex(v.columns[i].name)
 			if !v.columns[i].optional() || v.columns[i].joined {
-				k.missing[i] = n.server.metrics.missing.WithLabelValues(n.model.name, v.columns[i].name)
+				k.missing[i] = r.server.metrics.missing.WithLabelValues(r.model.name, v.columns[i].name)
 			}
 		}
 	})
@@ -71,21 +65,21 @@ func (n *requestColumnPresence) addToCounters(v *version, c *Call, batch arrow.R
 		}
 		values = append(values, skew.Value{Slot: k.slots[i], Rows: have})
 	}
-	for _, u := range n.unread {
+	for _, u := range unread {
 		if t := &c.Inputs[u.input]; !t.ForLog {
 			values = append(values, skew.Value{Slot: all.ColumnIndex(u.column), Rows: t.countRowsWithValues(rows)})
 		}
 	}
 	for _, name := range c.Others {
-		if column, ok := v.topicColumn(name, n.model.topic.lookup); ok {
+		if column, ok := v.topicColumn(name, r.model.topic.lookup); ok {
 			values = append(values, skew.Value{Slot: all.ColumnIndex(column), Rows: rows})
 		}
 	}
 	all.Add(rows, values)
-	if slices.ContainsFunc(c.Made, func(name string) bool { return predict.IsQuantileOutput(name) && v.isBuiltInNamedOutput(name) }) {
+	if slices.ContainsFunc(r.derived, func(name string) bool { return predict.IsQuantileOutput(name) && v.isBuiltInNamedOutput(name) }) {
 		all.AddQuantileRequest()
 	}
-	trySignal(n.server.counted)
+	trySignal(r.server.counted)
 	return values
 }
 

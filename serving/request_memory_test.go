@@ -25,12 +25,12 @@ func TestListsOfShortNumbers(t *testing.T) {
 		fine     bool
 	}{{"UINT8", 1, false}, {"INT64", 8, true}} {
 		in := []Input{{Name: "tags", Datatype: x.datatype, Shape: []int64{256, 1024}, Raw: make([]byte, 256*1024*x.bytes)}}
-		place, _, err := v.matchInputsToColumns(&Call{Inputs: in}, new(topicColumns).lookup)
+		matched, err := v.matchInputsToColumns(&Call{Inputs: in}, nil, new(topicColumns).lookup)
 		if err != nil {
 			t.Fatal(err)
 		}
 		grown := s.Growth()
-		if err := v.reserveListMemory(in, place, &grown); (err == nil) != x.fine || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
+		if err := v.reserveListMemory(in, matched.place, &grown); (err == nil) != x.fine || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			t.Errorf("%s: %v", x.datatype, err)
 		}
 		grown.Release()

@@ -95,7 +95,7 @@ func (f *reusableBatch) reallocColumn(i, size int) {
 }
 
 // fill copies a request's inputs into the reusable batch, and returns the batch. The argument place maps columns to
-// inputs, as version.matchInputsToColumns returns it. fill returns nil if the request is unusual or invalid; version.decodeInputs must
+// inputs, as in matchedInputs. fill returns nil if the request is unusual or invalid; version.decodeInputs must
 // then handle it.
 func (f *reusableBatch) fill(inputs []Input, place []int) arrow.RecordBatch {
 	if slices.Contains(place, 0) { // omitted columns are rare, so leave them to the general path, version.decodeInputs

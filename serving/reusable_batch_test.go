@@ -80,7 +80,8 @@ func TestFormIsDecode(t *testing.T) {
 			}
 			inputs = append(inputs, in)
 		}
-		place, n, err := v.matchInputsToColumns(&Call{Inputs: inputs}, new(topicColumns).lookup)
+		matched, err := v.matchInputsToColumns(&Call{Inputs: inputs}, nil, new(topicColumns).lookup)
+		place, n := matched.place, matched.rows
 		if err != nil || n != rows {
 			r.Fatalf("%d rows, %v", n, err)
 		}

@@ -18,29 +18,33 @@ import (
 // This file deals with rows that lie more than the label delay after the newest label.
 
 // beyondLabelDelayError is the refusal of such a row by a model with series.
-type beyondLabelDelayError struct{ error }
+type beyondLabelDelayError struct {
+	error
+	mayPass bool // whether the replica has computed the aggregates, so that newer labels may change them
+}
 
 func (e beyondLabelDelayError) Unwrap() error { return e.error }
 
 // checkRowsWithinLabelDelay refuses stale rows of a model with series, unless the request asks for them, and rows with an
-// invalid time. For another model, it counts stale rows.
-func (v *version) checkRowsWithinLabelDelay(c *Call, batch arrow.RecordBatch, now time.Time) error {
+// invalid time. For another model, it adds the number of stale rows to the counts, if the request is counted.
+func (r *admittedRequest) checkRowsWithinLabelDelay(batch arrow.RecordBatch, stale int, isCounted bool, now time.Time) error {
+	v := r.version
 	plan := v.model.WindowPlan()
 	if !plan.HasForecasts() {
-		if c.stale > 0 && c.tally.model != nil {
-			c.tally.model.requests.AddStaleRows(int(batch.NumRows()), c.stale)
-			trySignal(c.tally.server.counted)
+		if stale > 0 && isCounted {
+			r.model.requests.AddStaleRows(int(batch.NumRows()), stale)
+			trySignal(r.server.counted)
 		}
 		return nil
 	}
 	if err := checkTimesOfForecast(plan, batch); err != nil {
 		return err
 	}
-	if slices.Contains(c.Made, predict.StaleOutput) {
+	if slices.Contains(r.derived, predict.StaleOutput) {
 		return nil
 	}
 	if err := plan.StaleRowError(batch, v.model.Version().Model, now.UnixMilli()); err != nil {
-		return beyondLabelDelayError{err}
+		return beyondLabelDelayError{err, stale > 0}
 	}
 	return nil
 }
@@ -68,18 +72,20 @@ const labelsWait = time.Second
 
 // answerRetryingStaleRows is like answer. A client may append a label and ask for the next forecast at once, so it refuses a
 // stale row only after the replica has read the topic to its end.
-func (v *version) answerRetryingStaleRows(ctx context.Context, c *Call, answer func() (*Answer, error)) (*Answer, error) {
-	a, err := answer()
-	if err == nil || c.stale == 0 || !errors.As(err, new(beyondLabelDelayError)) {
+func (r *admittedRequest) answerRetryingStaleRows(ctx context.Context, grown *Growth) (*Answer, error) {
+	a, err := r.answer(ctx, grown)
+	if beyond, ok := errors.AsType[beyondLabelDelayError](err); !ok || !beyond.mayPass {
 		return a, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, labelsWait)
+	v := r.version
+	limited, cancel := context.WithTimeout(ctx, labelsWait)
 	defer cancel()
-	if !v.windows.current().waitForNewestLabels(ctx) {
+	if !v.windows.current().waitForNewestLabels(limited) {
 		return nil, fmt.Errorf("this replica has not read the newest labels of model %s: %w", v.model.Version().Model, tidemill.ErrUnavailable)
 	}
-	c.tally = requestColumnPresence{} // the request has been counted
-	return answer()
+	again := *r
+	again.counted = false // the first attempt has been counted
+	return again.answer(ctx, grown)
 }
 
 // waitForNewestLabels waits until the windows over the label include the rows that their topic has now, and reports whether they do.
