@@ -9,7 +9,7 @@ import (
 
 // chooseDevice decides whether a job with device: auto may use GPUs, and adds a note about the choice. The job record
 // stores the choice, so the model's bits depend neither on timing nor on the thresholds of a later release.
-func (j *pendingJob) chooseDevice(context.Context) error {
+func (j *placedJob) chooseDevice(context.Context) error {
 	s := j.doc.Spec
 	s.CPUReason = ""
 	if s.Device != tidemill.DeviceAuto {

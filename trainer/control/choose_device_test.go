@@ -36,11 +36,12 @@ func TestAutoChoosesBySize(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		j := &pendingJob{doc: doc, shape: engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26)}}
+		j := asPlaced(&openedJob{doc: doc})
+		j.shape = engine.Shape{Fields: 26, Width: 13, IsCross: make([]bool, 26)}
 		if err := j.chooseDevice(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		note := strings.Join(j.out.Notes, "\n")
+		note := strings.Join(j.notes, "\n")
 		if gpu, must := engine.GPUs(doc.Spec); gpu != c.gpu || must || !strings.Contains(note, c.note) {
 			t.Errorf("%s\nGPU %t, note %q; want %t, %q", c.yaml, gpu, note, c.gpu, c.note)
 		}
@@ -57,7 +58,7 @@ func TestAutoChoosesBySize(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := doc.Spec.Hash()
-	if err := (&pendingJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
+	if err := asPlaced(&openedJob{doc: doc}).chooseDevice(t.Context()); err != nil || doc.Spec.Hash() != before {
 		t.Errorf("a job with device: cuda was changed (error %v)", err)
 	}
 	attends := strings.Replace(head, "{column: x}", "{column: x, hash: {}}, {column: h, multi_hot: {attend: x}}", 1) + wide
@@ -67,10 +68,10 @@ func TestAutoChoosesBySize(t *testing.T) {
 	if doc, err = spec.Parse([]byte(attends+"device: auto"), "job.yaml"); err != nil {
 		t.Fatal(err)
 	}
-	j := &pendingJob{doc: doc}
+	j := asPlaced(&openedJob{doc: doc})
 	err = j.chooseDevice(t.Context())
-	if gpu, _ := engine.GPUs(doc.Spec); err != nil || gpu || !strings.Contains(strings.Join(j.out.Notes, ""), "CPUs: attention") {
-		t.Errorf("device: auto with attention: GPU %t, notes %q, error %v", gpu, j.out.Notes, err)
+	if gpu, _ := engine.GPUs(doc.Spec); err != nil || gpu || !strings.Contains(strings.Join(j.notes, ""), "CPUs: attention") {
+		t.Errorf("device: auto with attention: GPU %t, notes %q, error %v", gpu, j.notes, err)
 	}
 	_, err = spec.Parse([]byte(head+"device: cuda\narchitecture: {kind: auto}"), "job.yaml")
 	if err == nil || !strings.Contains(err.Error(), "architecture auto has no GPU kernels") {

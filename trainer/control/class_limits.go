@@ -20,7 +20,7 @@ const defaultMaxClasses = 100
 
 // setDefaultMaxClasses sets label.max_classes if the job file neither sets it nor lists the classes. A warm-started job
 // inherits the limit from its snapshot, and a rival job inherits it from the model that it competes with.
-func (j *pendingJob) setDefaultMaxClasses(context.Context) error {
+func (j *inferredJob) setDefaultMaxClasses() {
 	s, written := j.doc.Spec, &j.writtenLabel
 	l := &s.Label
 	var other *tidemill.LabelSpec
@@ -39,12 +39,11 @@ func (j *pendingJob) setDefaultMaxClasses(context.Context) error {
 	case other.MaxClasses > 0:
 		l.MaxClasses = max(other.MaxClasses, len(l.Classes))
 	}
-	return nil
 }
 
 // capClassesForArchitecture lowers label.max_classes to the number of classes that the architecture supports. It returns an error if
 // the job file explicitly requests more.
-func (j *pendingJob) capClassesForArchitecture(ctx context.Context) error {
+func (j *checkedJob) capClassesForArchitecture(ctx context.Context) error {
 	s := j.doc.Spec
 	l := &s.Label
 	if l.MaxClasses == 0 {
@@ -69,7 +68,7 @@ func (j *pendingJob) capClassesForArchitecture(ctx context.Context) error {
 
 // addClassesFromJobFile adds to s the further classes that the job file lists. The label settings of s were copied from
 // the snapshot of a warm start.
-func (j *pendingJob) addClassesFromJobFile(s *tidemill.Spec) {
+func (j *inferredJob) addClassesFromJobFile(s *tidemill.Spec) {
 	if listed := j.writtenLabel.Classes; classes.ExtendsClassList(listed, s.Label.Classes) {
 		*s = *autospec.WithAddedClasses(s, listed[len(s.Label.Classes):])
 	}

@@ -118,10 +118,10 @@ func (c *conversion) run(ctx context.Context, lastSnapshot int64) (a tidemill.As
 }
 
 // choosePlan returns the best conversion that loses no trained state. Only the first must have complete windows.
-func (c *conversion) choosePlan(ctx context.Context) (j *pendingJob, err error) {
+func (c *conversion) choosePlan(ctx context.Context) (j *placedJob, err error) {
 	for i, s := range upgrade.Conversions(&c.was.Spec) {
 		j, err = c.plan(ctx, &s)
-		if err == nil && (i > 0 || len(j.out.Notes) == 0) || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
+		if err == nil && (i > 0 || len(j.notes) == 0) || err != nil && !errors.Is(err, tidemill.ErrInvalid) {
 			break
 		}
 	}
@@ -130,13 +130,14 @@ func (c *conversion) choosePlan(ctx context.Context) (j *pendingJob, err error) 
 
 // plan plans the warm start into the spec s, and computes the windows whose meaning changes. The result has a note if the topic lacks
 // some of their rows.
-func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *pendingJob, err error) {
+func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *placedJob, err error) {
 	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
 	if c.origin != nil {
 		s.Train.Begun = startOffsets(c.origin)
 		s.Stream.Offsets = order.ToTopicOffsets(c.was, c.was.Cut)[:len(s.Stream.Offsets)]
 	}
-	j = &pendingJob{svc: c.svc, doc: &spec.Document{Spec: s}, topic: c.topic, info: c.info, a: c.nextLineage(s), fewVersions: c.was.FewVersions}
+	j = &placedJob{a: c.nextLineage(s)} // a stored spec leaves nothing to infer
+	j.openedJob = openedJob{svc: c.svc, doc: &spec.Document{Spec: s}, topic: c.topic, info: c.info, submitOptions: submitOptions{fewVersions: c.was.FewVersions}}
 	if err := j.planGateCuts(ctx, j.doc.Spec); err != nil {
 		return nil, err
 	}
@@ -150,7 +151,7 @@ func (c *conversion) plan(ctx context.Context, s *tidemill.Spec) (j *pendingJob,
 	if i := slices.IndexFunc(j.plan.Items, func(i jobs.Item) bool { return i.Trained }); i >= 0 {
 		return nil, tidemill.Invalid("%s", "", j.plan.Items[i])
 	}
-	j.out.Notes, err = j.backfillMissingWindows(ctx)
+	j.notes, err = j.backfillMissingWindows(ctx)
 	return j, err
 }
 

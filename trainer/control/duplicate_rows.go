@@ -16,7 +16,7 @@ import (
 // warnOfDuplicateRows warns of duplicate rows in the topic, unless the job drops them. A new job with an end and inferred features is
 // refused if it has very many, because its final loss would be meaningless. A job that lists its features may make several passes on
 // purpose, as the estimators for scikit-learn do, and an endless job can get duplicates at any time.
-func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
+func (j *placedJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 	s := j.doc.Spec
 	if s.Dedup.Column != "" {
 		return j.checkDedupRemembers(ctx)
@@ -40,7 +40,7 @@ func (j *pendingJob) warnOfDuplicateRows(ctx context.Context) (err error) {
 const rememberedRows = 1 << 13
 
 // checkDedupRemembers refuses a topic whose duplicates come after the job has forgotten their ids, such as a history that was appended twice.
-func (j *pendingJob) checkDedupRemembers(ctx context.Context) error {
+func (j *placedJob) checkDedupRemembers(ctx context.Context) error {
 	s, begin := j.doc.Spec, j.info.First.Max(j.doc.Spec.Stream.Offsets)
 	if j.origin != nil || j.info.Next.Rows()-begin.Rows() <= rememberedRows {
 		return nil
@@ -54,14 +54,6 @@ func (j *pendingJob) checkDedupRemembers(ctx context.Context) error {
 	}
 	return j.doc.ErrorAt("dedup", tidemill.Invalid("topic %s has repeated rows and its times go back, so the job would forget ids before their repeats come",
 		"append each row once and in time order to a new topic, or train on the output of a pipe with dedup.column", j.info.Name))
-}
-
-// recordDuplicateRows stores the warning of duplicate rows, if there is one, so that the job's status can show it later.
-func (j *pendingJob) recordDuplicateRows(ctx context.Context) error {
-	if j.repeats != "" {
-		jobrecord.RecordRepeats(ctx, j.svc.log, j.svc.cfg.Bucket, j.a.Job, j.repeats)
-	}
-	return nil
 }
 
 // addRecordedRepeats adds the recorded warning of duplicate rows to a job's status, unless the trainer reports one.

@@ -49,7 +49,7 @@ func snapshotIntervalForShortJob(s *tidemill.Spec, rows int64) int64 {
 
 // planGateCuts fills in the positions of the job's record at which versions are made for the gate. labelled is the result of
 // specFromFirstLabels.
-func (j *pendingJob) planGateCuts(ctx context.Context, labelled *tidemill.Spec) error {
+func (j *placedJob) planGateCuts(ctx context.Context, labelled *tidemill.Spec) error {
 	s, a := j.doc.Spec, &j.a
 	a.FewVersions = j.fewVersions && canMakeFewVersions(s, j.info.Next)
 	if !s.Gate.Lined() {
@@ -112,7 +112,7 @@ const (
 
 // labelDelayInRows estimates the number of rows that the label delay spans, in the last closeTenths of the given tenths.
 // It returns 0 if the job has no finite delay, or the rows are too few or have no times.
-func (j *pendingJob) labelDelayInRows(ctx context.Context, tenths []int64) (int64, error) {
+func (j *placedJob) labelDelayInRows(ctx context.Context, tenths []int64) (int64, error) {
 	delay := j.doc.Spec.Label.Delay
 	if len(tenths) <= closeTenths || delay.IsZero() || delay.Forever {
 		return 0, nil
@@ -160,7 +160,7 @@ func divideLastIntervals(cuts []int64, n int, parts int64) []int64 {
 
 // timeSpanOfBacklogTail estimates the event time, in milliseconds, that the last closeTenths tenths of the existing rows span. It
 // samples the largest partition, and returns 0 if these rows have no times.
-func (j *pendingJob) timeSpanOfBacklogTail(ctx context.Context) (float64, error) {
+func (j *placedJob) timeSpanOfBacklogTail(ctx context.Context) (float64, error) {
 	const probeRows = 15 // enough rows that a few wrong times do not move their median
 	s := j.doc.Spec
 	var largest tidemill.Range

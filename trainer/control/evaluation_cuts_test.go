@@ -111,7 +111,7 @@ func TestCutsForDelay(t *testing.T) {
 		{}: 1000, {Forever: true}: 1000, {Rows: 500}: 250, {Rows: 1}: 100, {Rows: 5000}: 1000, {Time: 500 * time.Second}: 250, {Time: 24 * time.Hour}: 1000,
 	} {
 		s := &tidemill.Spec{Label: tidemill.LabelSpec{Delay: delay}, Time: tidemill.TimeSpec{Column: "ts"}}
-		j := &pendingJob{doc: &spec.Document{Spec: s}, topic: topic, info: info}
+		j := asPlaced(&openedJob{doc: &spec.Document{Spec: s}, topic: topic, info: info})
 		want := []int64{1000, 2000, 3000, 4000}
 		for at := int64(5000); at <= rows; at += gap {
 			want = append(want, at)

@@ -68,7 +68,7 @@ func (l *trialRowCollector) finishBatches(readErr error) ([]arrow.RecordBatch, e
 }
 
 // sampleRowsForFeatureTrial returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
-func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
+func (j *inferredJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
 	var probe, log trialRowCollector
 	collect := func(into *trialRowCollector, n int64) ([]arrow.RecordBatch, error) {
 		plan, err := j.planTrialSample(ctx, s, n, true)
@@ -91,13 +91,13 @@ func (j *pendingJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.
 
 // readFirstTopicRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest
 // partition.
-func (j *pendingJob) readFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
+func (j *inferredJob) readFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64) ([]arrow.RecordBatch, error) {
 	var log trialRowCollector
 	return log.finishBatches(j.scanFirstTopicRows(ctx, s, n, log.add))
 }
 
 // scanFirstTopicRows calls f with the rows of readFirstTopicRows, until f returns false.
-func (j *pendingJob) scanFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(arrow.RecordBatch) bool) error {
+func (j *inferredJob) scanFirstTopicRows(ctx context.Context, s *tidemill.Spec, n int64, f func(arrow.RecordBatch) bool) error {
 	plan, err := j.planTrialSample(ctx, s, n, false)
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (j *pendingJob) scanFirstTopicRows(ctx context.Context, s *tidemill.Spec, n
 }
 
 // scanNewestRows implements autospec.Job.ScanNewestRows. It reads the same share of each partition.
-func (j *pendingJob) scanNewestRows(ctx context.Context, n int64, visit func(arrow.RecordBatch) error) error {
+func (j *inferredJob) scanNewestRows(ctx context.Context, n int64, visit func(arrow.RecordBatch) error) error {
 	share := min(1, float64(n)/float64(max(1, j.info.Next.Rows()-j.info.First.Rows())))
 	for p, next := range j.info.Next {
 		wanted := int64(share * float64(next-j.info.First[p]))

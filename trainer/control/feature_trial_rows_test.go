@@ -69,8 +69,8 @@ func TestTrialsIgnoreTheLengthsOfWrites(t *testing.T) {
 			}
 			got = append(got, scores.Losses)
 		}
-		train((&pendingJob{topic: topic, info: info}).readFirstTopicRows(t.Context(), s, n))
-		train((&pendingJob{topic: topic, info: info}).sampleRowsForFeatureTrial(t.Context(), s))
+		train(asPlaced(&openedJob{topic: topic, info: info}).readFirstTopicRows(t.Context(), s, n))
+		train(asPlaced(&openedJob{topic: topic, info: info}).sampleRowsForFeatureTrial(t.Context(), s))
 		if want == nil {
 			want = got
 		} else if !reflect.DeepEqual(got, want) {

@@ -17,7 +17,7 @@ import (
 
 // applyGraphSettings adds the settings that follow from the job's graph file: the features, the labels, the minimum batch size, which
 // features share embedding ids, which embedding tables are frozen (not trained), the loss and the optimizer.
-func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
+func (j *inferredJob) applyGraphSettings(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Architecture.Kind != tidemill.Graph {
 		return nil
@@ -38,7 +38,7 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 			s.Label.Type = tidemill.Regression
 		}
 		notes, err := f.CompleteJob(s, schema)
-		j.out.Notes = append(j.out.Notes, notes...)
+		j.notes = append(j.notes, notes...)
 		j.useModelTraining(s, f.Manifest.Optimizer)
 		return err
 	})
@@ -49,7 +49,7 @@ func (j *pendingJob) applyGraphSettings(ctx context.Context) error {
 }
 
 // labelsAreProbabilities reports whether a sample of the labels lies from 0 to 1, and has fractions.
-func (j *pendingJob) labelsAreProbabilities(ctx context.Context) (bool, error) {
+func (j *inferredJob) labelsAreProbabilities(ctx context.Context) (bool, error) {
 	numeric := *j.doc.Spec
 	numeric.Label.Type = tidemill.Regression
 	reader, err := feature.NewLabelReader(&numeric, j.info.Schema)
@@ -67,7 +67,7 @@ func (j *pendingJob) labelsAreProbabilities(ctx context.Context) (bool, error) {
 }
 
 // useModelTraining adds the optimizer of a graph file to s, where the job file has no settings of its own. model may be nil.
-func (j *pendingJob) useModelTraining(s *tidemill.Spec, model *graphfile.Optimizer) {
+func (j *inferredJob) useModelTraining(s *tidemill.Spec, model *graphfile.Optimizer) {
 	if model == nil {
 		return
 	}

@@ -61,11 +61,11 @@ func gainsFromMoreLanes(s *tidemill.Spec) bool {
 	return s.Architecture.Kind != tidemill.Auto && s.Optimizer.ClipNorm == 0 && s.Train.Staleness == 0 && !mayUseGPUs
 }
 
-// warnOfIdleCores adds a note if more parallel batches (train.lanes) would train the rows that are already in the topic faster.
-func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
+// warnOfIdleCores returns a note if more parallel batches (train.lanes) would train the rows that are already in the topic faster.
+func (j *placedJob) warnOfIdleCores(ctx context.Context) (string, error) {
 	members, err := jobrecord.SessionLeases(ctx, j.svc.cfg.Sessions)
 	if err != nil {
-		return err
+		return "", err
 	}
 	cores := 0
 	for _, l := range members {
@@ -83,7 +83,7 @@ func (j *pendingJob) warnOfIdleCores(ctx context.Context) error {
 	}
 	rows := end.Rows() - order.JobFirstRank(&j.a)
 	if end.Rows() > j.a.Cut.Rows() {
-		j.addUserNote(describeIdleCores(&j.a, parts, cores, rows))
+		return describeIdleCores(&j.a, parts, cores, rows), nil
 	}
-	return nil
+	return "", nil
 }

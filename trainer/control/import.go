@@ -335,10 +335,11 @@ func (svc *Service) inferLabelFromTopic(ctx context.Context, o *Import, topic so
 	if err != nil {
 		return nil, nil, err
 	}
-	j := &pendingJob{svc: svc, doc: doc, topic: topic}
-	if err := j.openTopic(ctx); err != nil {
+	opened, err := svc.open(ctx, doc, &submitOptions{}, topic)
+	if err != nil {
 		return nil, nil, err
 	}
+	j := &inferredJob{openedJob: *opened}
 	if topic == nil {
 		defer j.topic.Close()
 	}
@@ -346,7 +347,7 @@ func (svc *Service) inferLabelFromTopic(ctx context.Context, o *Import, topic so
 		return nil, nil, tidemill.Invalid("topic %s has no column %q", "it has "+strings.Join(columnNames(j.info.Schema), ", "), o.Topic, o.Label)
 	}
 	err = j.inferLabelFromSample(ctx)
-	return j.doc.Spec, j.out.Notes, err
+	return j.doc.Spec, j.notes, err
 }
 
 func columnNames(schema *arrow.Schema) []string {

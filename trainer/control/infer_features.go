@@ -30,7 +30,7 @@ const (
 
 // chooseFeatures infers the features from the topic's rows if the spec lists none. A warm-started job instead reuses
 // the features of its origin, if those were inferred for the same label.
-func (j *pendingJob) chooseFeatures(ctx context.Context) error {
+func (j *inferredJob) chooseFeatures(ctx context.Context) error {
 	svc, doc, info := j.svc, j.doc, j.info
 	if own, ok := tasks.Of(doc.Spec).(tasks.FeatureInferrer); ok {
 		return own.InferFeatures(ctx, j.forInference())
@@ -141,7 +141,7 @@ func (j *pendingJob) chooseFeatures(ctx context.Context) error {
 }
 
 // computeTimeFromPeriods gives a job with a label delay a computed time column, if its topic names periods such as 2024-01 in place of times.
-func (j *pendingJob) computeTimeFromPeriods(ctx context.Context) error {
+func (j *inferredJob) computeTimeFromPeriods(ctx context.Context) error {
 	s := j.doc.Spec
 	if s.Label.Delay.Time <= 0 {
 		return nil
@@ -163,7 +163,7 @@ func (j *pendingJob) computeTimeFromPeriods(ctx context.Context) error {
 
 // sampleForFeatureInference returns the rows from which features are inferred, with the job's computed columns. The caller releases
 // them, also after an error.
-func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample autospec.TopicRowSample, err error) {
+func (j *inferredJob) sampleForFeatureInference(ctx context.Context) (sample autospec.TopicRowSample, err error) {
 	rows := feature.NewRows(j.doc.Spec, j.info.Schema)
 	last, broken := -1, error(nil)
 	add := func(partition int, rec arrow.RecordBatch) {
@@ -185,7 +185,7 @@ func (j *pendingJob) sampleForFeatureInference(ctx context.Context) (sample auto
 }
 
 // sampleTopicRows calls f with a sample from several places of the job's topic. The merged log counts as partition 0.
-func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, plan samplePlan, f func(partition int, rec arrow.RecordBatch)) (err error) {
+func (j *inferredJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, plan samplePlan, f func(partition int, rec arrow.RecordBatch)) (err error) {
 	if !merged.UsesTimeOrder(s) || j.info.Partitions == 1 {
 		return source.SampleFilteredRows(ctx, j.topic, j.info, plan.read, plan.keep, f)
 	}
@@ -197,7 +197,7 @@ func (j *pendingJob) sampleTopicRows(ctx context.Context, s *tidemill.Spec, plan
 }
 
 // forInference returns the job as packages autospec and tasks see it.
-func (j *pendingJob) forInference() *autospec.Job {
+func (j *inferredJob) forInference() *autospec.Job {
 	job := &autospec.Job{
 		Doc: j.doc, Info: j.info, DelayKnown: j.isLabelDelayKnown(), Note: j.addUserNote, Former: j.formerLabel,
 		Sample: j.sampleForFeatureInference, SpreadRows: j.sampleRowsForFeatureTrial, FirstRows: j.readFirstTopicRows, ScanNewestRows: j.scanNewestRows,

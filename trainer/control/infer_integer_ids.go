@@ -12,7 +12,7 @@ import (
 
 // inferIntegerIDs makes categories of the listed features that hold integer ids and have no transform. A warm start keeps a number that
 // its origin has learned. Each gets a note.
-func (j *pendingJob) inferIntegerIDs(ctx context.Context) error {
+func (j *inferredJob) inferIntegerIDs(ctx context.Context) error {
 	doc, s := j.doc, j.doc.Spec
 	if doc.Open() || !task.Label.In(s) || s.Architecture.Kind == tidemill.Graph {
 		return nil

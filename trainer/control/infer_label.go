@@ -12,7 +12,7 @@ import (
 
 // continuesOriginLabel reports whether the job starts from a snapshot with the same label column, and its file asks for
 // no other type of label.
-func (j *pendingJob) continuesOriginLabel() bool {
+func (j *inferredJob) continuesOriginLabel() bool {
 	if j.origin == nil || !task.Label.In(j.doc.Spec) {
 		return false
 	}
@@ -35,7 +35,7 @@ func definesPositives(l *tidemill.LabelSpec) bool {
 
 // inheritOriginLabel copies the label's type, values and offset from the snapshot of a warm start, if the job file omits
 // them. Inferring them again could give another result, because the topic has changed.
-func (j *pendingJob) inheritOriginLabel(context.Context) error {
+func (j *inferredJob) inheritOriginLabel(context.Context) error {
 	if !j.continuesOriginLabel() {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (j *pendingJob) inheritOriginLabel(context.Context) error {
 
 // inferLabelTypeIfMissing infers the label type for a job that lists its features but gives only the label's column. This matters
 // if most labels in the topic are neither 0 nor 1, because the default binary label would reject these rows.
-func (j *pendingJob) inferLabelTypeIfMissing(ctx context.Context) error {
+func (j *inferredJob) inferLabelTypeIfMissing(ctx context.Context) error {
 	doc := j.doc
 	l := &doc.Spec.Label
 	if doc.Open() || !task.Label.In(doc.Spec) || !autospec.NeedsLabelInference(doc) {
@@ -69,7 +69,7 @@ func (j *pendingJob) inferLabelTypeIfMissing(ctx context.Context) error {
 }
 
 // inferLabelFromSample samples the topic and infers the label's type and classes, unless its values are just 0 and 1.
-func (j *pendingJob) inferLabelFromSample(ctx context.Context) error {
+func (j *inferredJob) inferLabelFromSample(ctx context.Context) error {
 	what, err := autospec.InferLabelType(j.doc, j.info.Schema, func(most int64, f func(arrow.RecordBatch)) error {
 		return j.sampleEachPartition(ctx, most, f)
 	})

@@ -44,7 +44,7 @@ func (svc *Service) labelDelayOfTopic(ctx context.Context, s *tidemill.StreamSpe
 // setImpliedLabelDelay sets label.delay unless the job file sets it, even to 0. A rival job gets the delay of the model that it
 // competes with. Any other job gets the delay of the label join that writes its topic. If the delay is in event time
 // and the file names no time column, that column is taken from the same source.
-func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
+func (j *inferredJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 	doc, implied := j.doc, j.join
 	switch {
 	case !task.Label.In(doc.Spec):
@@ -86,7 +86,7 @@ func (j *pendingJob) setImpliedLabelDelay(ctx context.Context) (err error) {
 
 // topicColumn looks up a column name without regard to case. It returns the topic's spelling, or "" if the topic has no
 // such column.
-func (j *pendingJob) topicColumn(name string) string {
+func (j *openedJob) topicColumn(name string) string {
 	f, _ := colname.Field(j.info.Schema, name)
 	return f.Name
 }

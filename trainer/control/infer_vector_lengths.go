@@ -13,7 +13,7 @@ import (
 
 // inferVectorLengths sets the length of each float-list feature that does not state one. It uses the length from the job's
 // origin, or else the most frequent length in the topic.
-func (j *pendingJob) inferVectorLengths(ctx context.Context) error {
+func (j *inferredJob) inferVectorLengths(ctx context.Context) error {
 	s, open := j.doc.Spec, map[string][]arrow.Array{} // the map collects sampled lists for each column of unknown length
 	for i := range s.Features {
 		f := &s.Features[i]

@@ -19,7 +19,7 @@ import (
 
 // addWindowedCounts adds windowed counts per key to a job whose features were inferred for architecture auto. It does so only
 // if the topic has a time column and repeating keys, and the counts lower the loss in a trial.
-func (j *pendingJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) error {
+func (j *inferredJob) addWindowedCounts(ctx context.Context, s *tidemill.Spec) error {
 	svc, info := j.svc, j.info
 	if s.Remembers() || s.Train.Lanes > 1 || !autospec.HasTimeColumn(s) {
 		return nil

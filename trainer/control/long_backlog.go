@@ -32,7 +32,7 @@ func isLongBacklog(labelled *tidemill.Spec, tenths []int64) bool {
 
 // skippedTenths returns how many of the first versions the gate can do without. tenths holds their positions. labelled is the result of
 // specFromFirstLabels. longest is the estimated number of offsets in the longest test of the other versions.
-func (j *pendingJob) skippedTenths(ctx context.Context, labelled *tidemill.Spec, tenths []int64) (skipped int, longest int64, err error) {
+func (j *placedJob) skippedTenths(ctx context.Context, labelled *tidemill.Spec, tenths []int64) (skipped int, longest int64, err error) {
 	if !isLongBacklog(labelled, tenths) {
 		return 0, 0, nil
 	}
@@ -76,7 +76,7 @@ func cutsCloseTogether(tenths []int64, longest int64) []int64 {
 }
 
 // backlogRanges returns the offsets of the existing rows that a job with the spec s trains on, by partition.
-func (j *pendingJob) backlogRanges(s *tidemill.Spec) []tidemill.Range {
+func (j *placedJob) backlogRanges(s *tidemill.Spec) []tidemill.Range {
 	ranges := make([]tidemill.Range, len(j.info.Next))
 	for p, next := range j.info.Next {
 		first := j.info.First[p]

@@ -12,9 +12,9 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/mem"
 )
 
-// pendingJobOnLabels returns a job on two partitions that have the given number of rows in all. label gets a row's position as a share
+// jobOnLabels returns a job on two partitions that have the given number of rows in all. label gets a row's position as a share
 // of these, and a random number below 1.
-func pendingJobOnLabels(t *testing.T, keys string, rows int, label func(at, random float64) (positive, known bool)) *pendingJob {
+func jobOnLabels(t *testing.T, keys string, rows int, label func(at, random float64) (positive, known bool)) *placedJob {
 	t.Helper()
 	stream := mem.New(mem.Config{})
 	t.Cleanup(func() { stream.Close() })
@@ -48,7 +48,7 @@ func pendingJobOnLabels(t *testing.T, keys string, rows int, label func(at, rand
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &pendingJob{doc: doc, topic: topic, info: info}
+	return asPlaced(&openedJob{doc: doc, topic: topic, info: info})
 }
 
 func TestALongBacklogLeavesOutOnlyVersionsThatTheGateCanSpare(t *testing.T) {
@@ -72,7 +72,7 @@ func TestALongBacklogLeavesOutOnlyVersionsThatTheGateCanSpare(t *testing.T) {
 		{"no positives at the end", plain, 100_000, func(at, random float64) (bool, bool) { return random < 0.3 && at < 0.9, true }, 60},
 		{"late labels", "label: {column: y, delay: 15000 rows}", 100_000, rate(0.3), 50},
 	} {
-		j := pendingJobOnLabels(t, c.keys, c.rows, c.label)
+		j := jobOnLabels(t, c.keys, c.rows, c.label)
 		if err := j.planGateCuts(t.Context(), j.doc.Spec); err != nil {
 			t.Fatal(err)
 		}

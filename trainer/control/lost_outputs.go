@@ -8,15 +8,14 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// warnOfLostOutputs warns if the model that serves now has named outputs that the submitted job, which may replace it, does not produce.
-func (j *pendingJob) warnOfLostOutputs(ctx context.Context) error {
+// warnOfLostOutputs returns a warning if the model that serves now has named outputs that the submitted job, which may replace it, does not produce.
+func (j *placedJob) warnOfLostOutputs(ctx context.Context) string {
 	s := j.doc.Spec
 	model, current := s.Model, j.svc.servingSpec(ctx, s.Model)
 	if j.host != nil {
 		model, current = j.rivalOf, j.host
 	}
-	j.addUserNote(lostOutputsNote(model, s, current))
-	return nil
+	return lostOutputsNote(model, s, current)
 }
 
 // lostOutputsNote returns a warning if the serving job, current, has additional outputs that the new job, contender, lacks.

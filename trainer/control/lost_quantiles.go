@@ -10,15 +10,13 @@ import (
 	"github.com/tidemill/tidemill/internal/store/snapshot"
 )
 
-// warnOfLostQuantiles warns if the job has no quantiles, and may replace a model that has them.
-func (j *pendingJob) warnOfLostQuantiles(ctx context.Context) error {
+// warnOfLostQuantiles returns a warning if the job has no quantiles, and may replace a model that has them.
+func (j *placedJob) warnOfLostQuantiles(ctx context.Context) string {
 	s := j.doc.Spec
 	if j.host == nil {
-		j.addUserNote(lostQuantilesNote(s.Model, s, j.svc.servingSpec(ctx, s.Model)))
-	} else {
-		j.addUserNote(lostQuantilesNote(j.rivalOf, s, j.svc.servingSpec(ctx, j.rivalOf), j.host))
+		return lostQuantilesNote(s.Model, s, j.svc.servingSpec(ctx, s.Model))
 	}
-	return nil
+	return lostQuantilesNote(j.rivalOf, s, j.svc.servingSpec(ctx, j.rivalOf), j.host)
 }
 
 // lostQuantilesNote returns a warning if contender has no quantiles, and one of the model's current specs has them.

@@ -7,3 +7,8 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// asPlaced returns a job on which a test can call a part of any step.
+func asPlaced(j *openedJob) *placedJob {
+	return &placedJob{checkedJob: checkedJob{inferredJob: inferredJob{openedJob: *j}}}
+}

@@ -56,22 +56,27 @@ func (o *Offline) Complete(ctx context.Context, s *jobs.Submission) (*tidemill.S
 	doc.Change(func(d *tidemill.Spec) {
 		d.Stream, d.Train.UntilEnd = tidemill.StreamSpec{Topic: d.Stream.Topic}, s.UntilEnd
 	})
-	j := &pendingJob{svc: o.svc, doc: doc, topic: o.topic, offline: true}
+	options := &submitOptions{offline: true}
 	if rows != nil {
-		j.join = labelJoinDelay(rows.Name, rows.Within, rows.Time)
+		options.join = labelJoinDelay(rows.Name, rows.Within, rows.Time)
 		pipe, err := rows.Pipe()
 		if err != nil {
 			return nil, nil, err
 		}
 		for i := range pipe.Joins {
-			j.offlineJoins = append(j.offlineJoins, pipe.Joins[i].Lookup)
+			options.offlineJoins = append(options.offlineJoins, pipe.Joins[i].Lookup)
 		}
 	}
-	if err := j.validate(ctx); err != nil {
+	opened, err := o.svc.open(ctx, doc, options, o.topic)
+	if err != nil {
+		return nil, nil, located(err)
+	}
+	j, err := opened.prepare(ctx)
+	if err != nil {
 		return nil, nil, located(err)
 	}
 	j.a.Spec.Label.MaxClasses = 0 // an offline job has no trainer, so it cannot add classes
-	return &j.a.Spec, j.out.Notes, nil
+	return &j.a.Spec, j.notes, nil
 }
 
 // Import returns the version that an import would create, and the notes for its author. The version predicts the label of base, or

@@ -61,7 +61,7 @@ func (svc *Service) listPipes(ctx context.Context) ([]wire.PipeStatus, error) {
 
 // setWindowSourceBeforeJoin makes replicas compute the job's windows from the events before their label join, if pipes fill the
 // job's topic. Rows reach that topic only when their labels are settled, possibly days later.
-func (j *pendingJob) setWindowSourceBeforeJoin(ctx context.Context) error {
+func (j *inferredJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	s := j.doc.Spec
 	if !s.Remembers() {
 		return nil
@@ -70,7 +70,7 @@ func (j *pendingJob) setWindowSourceBeforeJoin(ctx context.Context) error {
 	if err != nil {
 		return j.doc.ErrorAt("columns", err)
 	}
-	j.out.Notes = append(j.out.Notes, notes...)
+	j.notes = append(j.notes, notes...)
 	if len(steps) > 0 {
 		j.doc.Change(func(s *tidemill.Spec) { s.Stream.Follow, s.Stream.Pipes = steps[0].Topic, steps })
 	}

@@ -15,7 +15,7 @@ const holdTries = 10
 
 // retainUntrainedRows keeps the stream from dropping rows that the job has not trained. A topic with a retention limit may have dropped its oldest rows
 // since findStartOffsets. A job that names no offsets and continues no other job then begins at the oldest row that is left.
-func (j *pendingJob) retainUntrainedRows(ctx context.Context) error {
+func (j *placedJob) retainUntrainedRows(ctx context.Context) error {
 	if j.plan == nil { // an earlier job of this name may have left its hold, and moving that would count the rows in between as read
 		if err := j.topic.Retain(ctx, j.a.Job, nil); err != nil {
 			return err
@@ -37,7 +37,7 @@ func (j *pendingJob) retainUntrainedRows(ctx context.Context) error {
 
 // startAfterDroppedRows advances the job's start offsets past the rows that the topic has dropped. It also advances the job's end
 // if that lies among these rows.
-func (j *pendingJob) startAfterDroppedRows(ctx context.Context) error {
+func (j *placedJob) startAfterDroppedRows(ctx context.Context) error {
 	now, err := j.topic.Info(ctx)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (j *pendingJob) startAfterDroppedRows(ctx context.Context) error {
 
 // backfillMissingWindows computes the windowed aggregates that a warm start lacks. It reads rows that no job holds, so it starts again if
 // the topic drops some meanwhile.
-func (j *pendingJob) backfillMissingWindows(ctx context.Context) ([]string, error) {
+func (j *placedJob) backfillMissingWindows(ctx context.Context) ([]string, error) {
 	info := j.info
 	for try := 1; ; try++ {
 		notes, err := j.svc.backfillWindows(ctx, &j.a, j.topic, info, j.plan)

@@ -44,7 +44,7 @@ func TestRowsAreDroppedDuringASubmission(t *testing.T) {
 			t.Fatal(err)
 		}
 		topic := &shrinking{}
-		j := &pendingJob{doc: doc, topic: topic}
+		j := asPlaced(&openedJob{doc: doc, topic: topic})
 		j.info, _ = topic.Info(t.Context())
 		if err := errors.Join(j.findStartOffsets(t.Context()), j.writeRecord(t.Context())); err != nil {
 			t.Fatal(err)

@@ -32,7 +32,7 @@ type whereSurvey struct {
 
 // surveyWhere samples more and more rows until sampleRows of them satisfy the job's where. It returns nil if the job needs no
 // larger samples.
-func (j *pendingJob) surveyWhere(ctx context.Context, s *tidemill.Spec) (*whereSurvey, error) {
+func (j *inferredJob) surveyWhere(ctx context.Context, s *tidemill.Spec) (*whereSurvey, error) {
 	if s.Where == "" {
 		return nil, nil
 	}
@@ -49,7 +49,7 @@ func (j *pendingJob) surveyWhere(ctx context.Context, s *tidemill.Spec) (*whereS
 	return &j.survey, nil
 }
 
-func (j *pendingJob) searchMatchingRows(ctx context.Context, s *tidemill.Spec) (whereSurvey, error) {
+func (j *inferredJob) searchMatchingRows(ctx context.Context, s *tidemill.Spec) (whereSurvey, error) {
 	found := whereSurvey{topic: j.info.Name, where: s.Where}
 	where := feature.NewRows(s, j.info.Schema)
 	total := j.info.Next.Rows() - j.info.First.Rows()
@@ -74,13 +74,13 @@ func (j *pendingJob) searchMatchingRows(ctx context.Context, s *tidemill.Spec) (
 }
 
 // rowsWithin returns the number of the topic's rows that is within both limits.
-func (j *pendingJob) rowsWithin(maxRows, maxCells int64) int64 {
+func (j *inferredJob) rowsWithin(maxRows, maxCells int64) int64 {
 	return min(maxRows, maxCells/int64(max(1, j.info.Schema.NumFields())))
 }
 
 // sampleSize returns the size to ask for in order to sample n rows. A sample gives each partition an equal share, so one
 // of all rows needs a larger size.
-func (j *pendingJob) sampleSize(n int64) int64 {
+func (j *inferredJob) sampleSize(n int64) int64 {
 	if total := j.info.Next.Rows() - j.info.First.Rows(); n >= total {
 		return total * int64(j.info.Partitions)
 	}
@@ -96,7 +96,7 @@ type samplePlan struct {
 
 // planSample plans a sample of up to n rows. Under a narrow where, the sample has only matching rows. If spread is set, these are
 // taken evenly from all that are read, and otherwise the first ones are taken.
-func (j *pendingJob) planSample(ctx context.Context, s *tidemill.Spec, n int64, spread bool) (samplePlan, error) {
+func (j *inferredJob) planSample(ctx context.Context, s *tidemill.Spec, n int64, spread bool) (samplePlan, error) {
 	s = j.withLabelRequired(s)
 	survey, err := j.surveyWhere(ctx, s)
 	if survey == nil {
@@ -129,7 +129,7 @@ func (j *pendingJob) planSample(ctx context.Context, s *tidemill.Spec, n int64, 
 
 // planTrialSample is like planSample, for rows that a trial computes windows from. With updates.id, windows also count rows
 // that do not satisfy where, so all rows are kept.
-func (j *pendingJob) planTrialSample(ctx context.Context, s *tidemill.Spec, n int64, spread bool) (samplePlan, error) {
+func (j *inferredJob) planTrialSample(ctx context.Context, s *tidemill.Spec, n int64, spread bool) (samplePlan, error) {
 	if len(s.Updates.ID) > 0 {
 		return plainSample(n), nil
 	}
@@ -140,7 +140,7 @@ func (j *pendingJob) planTrialSample(ctx context.Context, s *tidemill.Spec, n in
 func plainSample(n int64) samplePlan { return samplePlan{n, rows.Retained} }
 
 // sampleEachPartition calls f with up to n rows from several places of each partition.
-func (j *pendingJob) sampleEachPartition(ctx context.Context, n int64, f func(arrow.RecordBatch)) error {
+func (j *inferredJob) sampleEachPartition(ctx context.Context, n int64, f func(arrow.RecordBatch)) error {
 	plan, err := j.planSample(ctx, j.doc.Spec, n, true)
 	if err != nil {
 		return err

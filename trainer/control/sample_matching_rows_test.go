@@ -53,7 +53,7 @@ func TestSamplesUnderANarrowWhere(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			j := &pendingJob{doc: doc, topic: topic, info: info}
+			j := asPlaced(&openedJob{doc: doc, topic: topic, info: info})
 			counts := map[string]int64{}
 			add := func(name string, batches []arrow.RecordBatch, err error) {
 				if err != nil {

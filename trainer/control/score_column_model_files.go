@@ -11,7 +11,7 @@ import (
 )
 
 // loadScoreModelFiles loads the model files that the job's SCORE columns use, so that its spec can be compiled.
-func (j *pendingJob) loadScoreModelFiles(ctx context.Context) error {
+func (j *inferredJob) loadScoreModelFiles(ctx context.Context) error {
 	svc, doc := j.svc, j.doc
 	names := expr.ReferencedModelFiles(doc.Spec)
 	place := doc.Place("columns")

@@ -25,7 +25,7 @@ func needsEventTime(s *tidemill.Spec) bool {
 
 // findStartOffsets finds the offsets at which the job starts reading. A warm start that continues its snapshot's stream uses
 // the snapshot's offsets instead.
-func (j *pendingJob) findStartOffsets(ctx context.Context) error {
+func (j *placedJob) findStartOffsets(ctx context.Context) error {
 	s := &j.doc.Spec.Stream
 	j.offsets = len(s.Offsets) > 0
 	cut, err := source.Begin(ctx, j.topic, j.info, s, j.doc.Place)

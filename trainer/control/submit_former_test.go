@@ -17,7 +17,7 @@ func TestFormerMeaningsOfAWarmStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		j := &pendingJob{doc: doc, origin: &snapshot.Manifest{Job: "m", Spec: was}}
+		j := asPlaced(&openedJob{doc: doc, origin: &snapshot.Manifest{Job: "m", Spec: was}})
 		if err := j.inheritFormerMeanings(t.Context()); err != nil {
 			t.Fatal(err)
 		}

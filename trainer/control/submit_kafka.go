@@ -6,12 +6,11 @@ import (
 	"reflect"
 
 	"github.com/tidemill/tidemill"
-	"github.com/tidemill/tidemill/internal/input/used"
 	"github.com/tidemill/tidemill/internal/stream/source"
 )
 
 // inferKafkaColumns infers the columns of a Kafka topic, and verifies them on a sample of its records.
-func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
+func (j *openedJob) inferKafkaColumns(ctx context.Context) error {
 	job := *j.doc.Spec
 	k := job.Stream.Kafka
 	if k == nil {
@@ -43,14 +42,7 @@ func (j *pendingJob) inferKafkaColumns(ctx context.Context) error {
 	if isAsHost { // the model of an early release reads deletes without saying so
 		k.Deletes = j.host.Stream.Kafka.Deletes
 	}
-	j.out.Notes = append(j.out.Notes, notes...)
+	j.notes = append(j.notes, notes...)
 	j.doc.Change(func(s *tidemill.Spec) { s.Stream.Kafka = k })
-	return nil
-}
-
-// markUnusedKafkaColumns marks the columns of a Kafka topic that the job turns out not to use.
-func (j *pendingJob) markUnusedKafkaColumns(context.Context) error {
-	s := j.doc.Spec
-	s.Stream.Kafka = used.MarkKafkaColumns(s.Stream.Kafka, s)
 	return nil
 }

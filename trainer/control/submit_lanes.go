@@ -17,7 +17,7 @@ const defaultLanes = 8
 
 // setLanes sets train.lanes, the number of parts of the job that workers can train in parallel. It also chooses the
 // time column by which the topic's partitions are merged into one log.
-func (j *pendingJob) setLanes(ctx context.Context) (err error) {
+func (j *placedJob) setLanes(ctx context.Context) (err error) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	// No check can show that future rows keep each key in one partition, so a job file cannot ask for state per partition.
 	if !merged.UsesTimeOrder(s) && windowed.KeepsStatePerKey(s) && j.doc.Says("train.order") {
@@ -76,7 +76,7 @@ func (j *pendingJob) setLanes(ctx context.Context) (err error) {
 }
 
 // recordInitialBacklog records the rows that are already in the topic when a job with a merged log starts.
-func (j *pendingJob) recordInitialBacklog() {
+func (j *placedJob) recordInitialBacklog() {
 	t := &j.doc.Spec.Train
 	if !order.NeedsMergedLog(t, j.info.Partitions) {
 		return

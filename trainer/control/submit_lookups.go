@@ -25,7 +25,7 @@ import (
 
 // traceLookups sets Stream.Lookups. A job that infers its features leaves out the keys and times of the tables, which only repeat those of
 // the events.
-func (j *pendingJob) traceLookups(ctx context.Context) error {
+func (j *inferredJob) traceLookups(ctx context.Context) error {
 	s, lookups := j.doc.Spec, j.lookups
 	if lookups == nil {
 		pipes, err := j.svc.listPipes(ctx)
@@ -56,7 +56,7 @@ func (j *pendingJob) traceLookups(ctx context.Context) error {
 
 // checkJoinedColumns refuses a label that would not wait for its rows, and a column that no request can know. named lists the columns
 // that the job reads.
-func (j *pendingJob) checkJoinedColumns(l *tidemill.Lookup, named []string) error {
+func (j *inferredJob) checkJoinedColumns(l *tidemill.Lookup, named []string) error {
 	s := j.doc.Spec
 	isUnbounded := l.Aggregate != nil && (l.Aggregate.Within == lookup.Ever || (l.Time == "" && !l.Current && !s.Train.UntilEnd))
 	for _, c := range l.Columns {
@@ -73,7 +73,7 @@ func (j *pendingJob) checkJoinedColumns(l *tidemill.Lookup, named []string) erro
 }
 
 // checkStatedJoins refuses a job file whose key joins differs from the look-ups of its topic. The job's record does not keep the key.
-func (j *pendingJob) checkStatedJoins(lookups []tidemill.Lookup) error {
+func (j *inferredJob) checkStatedJoins(lookups []tidemill.Lookup) error {
 	s := j.doc.Spec
 	stated, err := sql.ParseJoins(s.Joins, s.Time.Zone)
 	if in, ok := errors.AsType[*tidemill.InputError](err); ok {
@@ -121,13 +121,13 @@ func joinsKey(s *tidemill.Spec) string {
 }
 
 // noteColumnsNotLookedUp lists the job's inputs that depend on a join, and that replicas cannot look up.
-func (j *pendingJob) noteColumnsNotLookedUp(context.Context) error {
+func (j *placedJob) noteColumnsNotLookedUp() string {
 	read := used.Columns(j.doc.Spec)
-	sent := slices.DeleteFunc(j.sentColumns, func(name string) bool { return !slices.Contains(read, name) || name == j.doc.Spec.Label.Column })
+	sent := slices.DeleteFunc(slices.Clone(j.sentColumns), func(name string) bool { return !slices.Contains(read, name) || name == j.doc.Spec.Label.Column })
 	if len(sent) > 0 {
-		j.addUserNote(fmt.Sprintf("requests must send %s: replicas look a joined column up only if pipes copy it unchanged, with its key and its time", strings.Join(sent, ", ")))
+		return fmt.Sprintf("requests must send %s: replicas look a joined column up only if pipes copy it unchanged, with its key and its time", strings.Join(sent, ", "))
 	}
-	return nil
+	return ""
 }
 
 // keeper returns the record of the tables that models read.
@@ -145,7 +145,7 @@ func (svc *Service) holdTables(ctx context.Context, model string, s *tidemill.Sp
 }
 
 // holdTablesOfJob holds the tables of a new job, also for the model under whose name a rival may serve.
-func (j *pendingJob) holdTablesOfJob(ctx context.Context) error {
+func (j *placedJob) holdTablesOfJob(ctx context.Context) error {
 	err := j.svc.holdTables(ctx, j.a.Job, &j.a.Spec)
 	if err == nil && j.rivalOf != "" {
 		err = j.svc.holdTables(ctx, j.rivalOf, &j.a.Spec)

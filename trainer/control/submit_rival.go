@@ -30,7 +30,7 @@ const (
 
 // findModelToCompeteWith finds the model that a rival competes with. Label settings that the rival's file omits are copied from that
 // model.
-func (j *pendingJob) findModelToCompeteWith(ctx context.Context) error {
+func (j *openedJob) findModelToCompeteWith(ctx context.Context) error {
 	name, s := j.rivalOf, j.doc.Spec
 	if name == "" {
 		return nil
@@ -87,7 +87,7 @@ func labelSettingsMatch(doc *spec.Document, l *tidemill.LabelSpec) bool {
 }
 
 // checkRivalComparable refuses a rival whose losses cannot be compared with its model's losses.
-func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
+func (j *checkedJob) checkRivalComparable(ctx context.Context) error {
 	name, s, host := j.rivalOf, j.doc.Spec, j.host
 	if host == nil {
 		return nil
@@ -134,7 +134,7 @@ func (j *pendingJob) checkRivalComparable(ctx context.Context) error {
 }
 
 // predictionInputColumns returns the topic's columns that a prediction by s needs, sorted.
-func (j *pendingJob) predictionInputColumns(ctx context.Context, s *tidemill.Spec) ([]string, error) {
+func (j *checkedJob) predictionInputColumns(ctx context.Context, s *tidemill.Spec) ([]string, error) {
 	err := foreign.CacheModelsUsedBySpec(ctx, s, func(ctx context.Context, sum string) ([]byte, error) {
 		return snapshot.ReadGraphFile(ctx, j.svc.cfg.Bucket, sum)
 	})

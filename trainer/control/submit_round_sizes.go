@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/tidemill/tidemill"
@@ -65,7 +64,7 @@ const largeRoundsCaveat = "Larger rounds cost loss where labels depend on recent
 // widenRoundsOfManyLanes raises the default batch of a job that asks for more than the default lanes, because each lane
 // pays for an exchange with each server in every round. It applies only to the model whose loss in such rounds is known: a
 // DeepFM with the default optimizers and synchronous rounds that grow with its age.
-func (j *pendingJob) widenRoundsOfManyLanes() {
+func (j *placedJob) widenRoundsOfManyLanes() {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	measured := s.Architecture.Kind == tidemill.DeepFM && hasGrowingRounds(s) && t.Staleness == 0 && !j.doc.Says("optimizer")
 	sized := j.doc.Says("train.batch") || t.Batch != spec.DefaultBatch || t.Round > 0
@@ -76,7 +75,7 @@ func (j *pendingJob) widenRoundsOfManyLanes() {
 
 // continueGrowthOfRounds decides where in the growth of its rounds a warm-started job begins. Its first rounds
 // are at most twice as large as those of its snapshot, unless train.first_batch asks for more.
-func (j *pendingJob) continueGrowthOfRounds(sameStream bool) {
+func (j *placedJob) continueGrowthOfRounds(sameStream bool) {
 	s, t := j.doc.Spec, &j.doc.Spec.Train
 	gradual := hasGrowingRounds(s)
 	begun, age := t.Begun, int64(0)
@@ -104,7 +103,7 @@ func (j *pendingJob) continueGrowthOfRounds(sameStream bool) {
 }
 
 // setFirstRoundRows sets train.first_batch so that the job's first rounds have at most the given number of rows.
-func (j *pendingJob) setFirstRoundRows(rows int64) {
+func (j *placedJob) setFirstRoundRows(rows int64) {
 	t := &j.doc.Spec.Train
 	rows = min(rows, j.largestRoundRows())
 	if t.Lanes == 0 {
@@ -114,7 +113,7 @@ func (j *pendingJob) setFirstRoundRows(rows int64) {
 }
 
 // safeFirstRoundRows returns the size of the largest rounds with which the job can begin without harm.
-func (j *pendingJob) safeFirstRoundRows() int64 {
+func (j *placedJob) safeFirstRoundRows() int64 {
 	if j.origin == nil {
 		return spec.DefaultBatch
 	}
@@ -122,7 +121,7 @@ func (j *pendingJob) safeFirstRoundRows() int64 {
 }
 
 // largestRoundRows returns the size to which the job's rounds grow.
-func (j *pendingJob) largestRoundRows() int64 {
+func (j *placedJob) largestRoundRows() int64 {
 	t := &j.doc.Spec.Train
 	if t.Lanes == 0 {
 		return int64(t.Batch) * int64(j.info.Partitions)
@@ -130,15 +129,15 @@ func (j *pendingJob) largestRoundRows() int64 {
 	return order.MaxRoundSize(t)
 }
 
-// warnOfLargeRounds adds a note if the job's rounds are large enough to cost loss.
-func (j *pendingJob) warnOfLargeRounds(context.Context) error {
+// warnOfLargeRounds returns notes if the job's rounds are large enough to cost loss.
+func (j *placedJob) warnOfLargeRounds() (notes []string) {
 	s := j.doc.Spec
 	if !task.Label.In(s) {
 		return nil
 	}
 	first, safe := order.FullRoundRows(s, 0, j.info.Partitions), j.safeFirstRoundRows()
 	if j.doc.Says("train.first_batch") && s.Train.FirstBatch > 1 && hasGrowingRounds(s) && first > safe {
-		j.addUserNote(fmt.Sprintf("train.first_batch gives the first rounds %d rows. More than %d cost loss; "+
+		notes = append(notes, fmt.Sprintf("train.first_batch gives the first rounds %d rows. More than %d cost loss; "+
 			"leave the key out, so that rounds grow gradually", first, safe))
 	}
 	usual, key := int64(model.FullRateRows), "train.round"
@@ -149,9 +148,9 @@ func (j *pendingJob) warnOfLargeRounds(context.Context) error {
 		key = "train.batch"
 	}
 	if most := j.largestRoundRows(); most > usual {
-		j.addUserNote(fmt.Sprintf("rounds have up to %d rows; the usual limit is %d. %s; %s limits their size", most, usual, largeRoundsCaveat, key))
+		notes = append(notes, fmt.Sprintf("rounds have up to %d rows; the usual limit is %d. %s; %s limits their size", most, usual, largeRoundsCaveat, key))
 	}
-	return nil
+	return notes
 }
 
 // hasGrowingRounds reports whether a job trains by an optimizer whose rounds grow from one row by default.

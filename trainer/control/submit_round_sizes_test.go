@@ -13,8 +13,8 @@ import (
 
 const roundsPartitions = 4
 
-// pendingJobWith returns a job on a topic of roundsPartitions partitions. rest has its further keys.
-func pendingJobWith(t *testing.T, rest string) *pendingJob {
+// jobWith returns a job on a topic of roundsPartitions partitions. rest has its further keys.
+func jobWith(t *testing.T, rest string) *placedJob {
 	t.Helper()
 	if !strings.Contains(rest, "architecture") {
 		rest += "\narchitecture: {kind: deepfm}"
@@ -23,11 +23,11 @@ func pendingJobWith(t *testing.T, rest string) *pendingJob {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &pendingJob{doc: doc, info: source.Info{Partitions: roundsPartitions}}
+	return asPlaced(&openedJob{doc: doc, info: source.Info{Partitions: roundsPartitions}})
 }
 
 // snapshotAfter returns a snapshot of a job that has trained on the given number of further rows.
-func snapshotAfter(j *pendingJob, rows int64) *snapshot.Manifest {
+func snapshotAfter(j *placedJob, rows int64) *snapshot.Manifest {
 	cut := make(tidemill.Cut, roundsPartitions)
 	copy(cut, j.doc.Spec.Stream.Offsets)
 	for p := range cut {
@@ -37,9 +37,9 @@ func snapshotAfter(j *pendingJob, rows int64) *snapshot.Manifest {
 }
 
 // warmStartWith returns a job that starts from m, and the size of its first rounds.
-func warmStartWith(t *testing.T, m *snapshot.Manifest, rest string, sameStream bool) (*pendingJob, int64) {
+func warmStartWith(t *testing.T, m *snapshot.Manifest, rest string, sameStream bool) (*placedJob, int64) {
 	t.Helper()
-	j := pendingJobWith(t, rest)
+	j := jobWith(t, rest)
 	j.origin = m
 	s := j.doc.Spec
 	if sameStream {
@@ -72,9 +72,9 @@ func TestWarmStartAtMostDoublesRounds(t *testing.T) {
 		"the default batch":  {"train: {lanes: 1}", "train: {lanes: 1}", 1000, true, 512, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j, first := warmStartWith(t, snapshotAfter(pendingJobWith(t, c.before), c.rows), c.after, !c.otherStream)
-			if first != c.first || len(j.out.Notes) > 0 != c.noted {
-				t.Errorf("the first rounds have %d rows, want %d; notes %q", first, c.first, j.out.Notes)
+			j, first := warmStartWith(t, snapshotAfter(jobWith(t, c.before), c.rows), c.after, !c.otherStream)
+			if first != c.first || len(j.notes) > 0 != c.noted {
+				t.Errorf("the first rounds have %d rows, want %d; notes %q", first, c.first, j.notes)
 			}
 			if last := order.FullRoundRows(j.doc.Spec, old, roundsPartitions); last != j.largestRoundRows() {
 				t.Errorf("rounds grow to %d rows, want %d", last, j.largestRoundRows())
@@ -85,7 +85,7 @@ func TestWarmStartAtMostDoublesRounds(t *testing.T) {
 
 // A job whose rounds are still growing after a warm start passes their size on to the next job.
 func TestSecondWarmStartKeepsTheSizeOfRounds(t *testing.T) {
-	second, want := warmStartWith(t, snapshotAfter(pendingJobWith(t, "train: {lanes: 8}"), 1<<26), "train: {lanes: 32}", true)
+	second, want := warmStartWith(t, snapshotAfter(jobWith(t, "train: {lanes: 8}"), 1<<26), "train: {lanes: 32}", true)
 	if _, got := warmStartWith(t, snapshotAfter(second, 1000), "train: {lanes: 32}", true); got != want {
 		t.Errorf("the first rounds have %d rows, want %d", got, want)
 	}
@@ -104,7 +104,7 @@ func TestDefaultBatchOfManyLanes(t *testing.T) {
 		"train: {lanes: 32}\narchitecture: {kind: logistic}":        512,
 		"train: {lanes: 32}\noptimizer: {dense: {adam: {lr: 0.1}}}": 512,
 	} {
-		j := pendingJobWith(t, rest)
+		j := jobWith(t, rest)
 		j.widenRoundsOfManyLanes()
 		if got := j.doc.Spec.Train.Batch; got != want {
 			t.Errorf("%s: the batch has %d rows, want %d", rest, got, want)
@@ -123,11 +123,8 @@ func TestNotesOnLargeRounds(t *testing.T) {
 		"train: {lanes: 1}\narchitecture: {kind: auto}": "",
 		"train: {lanes: 8}\narchitecture: {kind: auto}": "up to 1024 rows; the usual limit is 128",
 	} {
-		j := pendingJobWith(t, rest)
-		if err := j.warnOfLargeRounds(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if got := strings.Join(j.out.Notes, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+		j := jobWith(t, rest)
+		if got := strings.Join(j.warnOfLargeRounds(), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s: notes %q, want %q", rest, got, want)
 		}
 	}

@@ -143,23 +143,26 @@ func (svc *Service) validateJobBeforePipeStarts(ctx context.Context, s *jobs.Sub
 		return false, err
 	}
 	svc.awaitEndedJobCleanup(ctx, doc.Spec.Model)
-	j := &pendingJob{svc: svc, doc: doc, from: s.From, join: labelJoinDelay(rows.Name, rows.Within, rows.Time)}
-	defer j.close()
+	options := &submitOptions{from: s.From, join: labelJoinDelay(rows.Name, rows.Within, rows.Time)}
 	topic, err := svc.cfg.Source.Open(ctx, rows.Name)
 	hadTopic = err == nil
 	if errors.Is(err, tidemill.ErrNotFound) {
 		scratch := mem.New(mem.Config{})
 		defer scratch.Close()
-		topic, j.lookups, err = svc.createPlaceholderPipeTopic(ctx, scratch, doc, rows)
+		topic, options.lookups, err = svc.createPlaceholderPipeTopic(ctx, scratch, doc, rows)
 	}
 	if err != nil {
 		return false, err
 	}
-	j.topic = topic
+	defer topic.Close()
 	if !hadTopic && rows.Label == "" { // the label's type is inferred from the rows that the pipe is about to write
 		return false, svc.checkNameFree(ctx, doc.Spec.Model)
 	}
-	return hadTopic, j.validate(ctx)
+	opened, err := svc.open(ctx, doc, options, topic)
+	if err == nil {
+		_, err = opened.prepare(ctx)
+	}
+	return hadTopic, err
 }
 
 // createPlaceholderPipeTopic creates an empty topic in scratch with the columns and partitions that the pipe's topic will have. It also
@@ -262,7 +265,7 @@ func (svc *Service) submitRivalOnJoinedTopic(ctx context.Context, s *jobs.Submis
 	topic := joinedTopicOfModel(doc, rows, s.RivalOf)
 	host, err := svc.pipeStatus(ctx, topic)
 	if errors.Is(err, tidemill.ErrNotFound) {
-		j := &pendingJob{svc: svc, doc: doc, rivalOf: s.RivalOf}
+		j := &openedJob{svc: svc, doc: doc, submitOptions: submitOptions{rivalOf: s.RivalOf}}
 		if err := j.findModelToCompeteWith(ctx); err != nil {
 			return jobs.SubmitStatus{}, err
 		}

@@ -23,7 +23,7 @@ type trainedGraph struct {
 }
 
 // planTrainedGraphStart checks that the job can start from the trained weights in its graph file, if there are any.
-func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
+func (j *checkedJob) planTrainedGraphStart(m *model.Model) error {
 	if j.graph == nil {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 	if j.trained.warmStart, err = warmstart.NewGraphStart(f, m); err != nil {
 		return j.doc.ErrorAt("architecture.file", err)
 	}
-	j.out.Notes = append(j.out.Notes, j.trained.warmStart.Notes...)
+	j.notes = append(j.notes, j.trained.warmStart.Notes...)
 	return nil
 }
 
@@ -53,13 +53,13 @@ func (j *pendingJob) planTrainedGraphStart(m *model.Model) error {
 const coverageRows = 5000
 
 // noteStoredRowCoverage says what share of the topic's values finds one of the graph file's embedding rows.
-func (j *pendingJob) noteStoredRowCoverage(ctx context.Context) error {
+func (j *placedJob) noteStoredRowCoverage(ctx context.Context) ([]string, error) {
 	if j.trained.warmStart == nil || !j.trained.file.Manifest.HasRows() {
-		return nil
+		return nil, nil
 	}
 	plan, windows, err := model.CompileFeaturesAndWindows(j.doc.Spec, j.info.Schema)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	coverage := j.trained.warmStart.NewCoverage(plan)
 	err = j.sampleEachPartition(ctx, coverageRows, func(rows arrow.RecordBatch) {
@@ -73,26 +73,25 @@ func (j *pendingJob) noteStoredRowCoverage(ctx context.Context) error {
 			b.Rows.Release()
 		}
 	})
-	j.out.Notes = append(j.out.Notes, coverage.Notes()...)
-	return err
+	return coverage.Notes(), err
 }
 
 // warnOfRowsSeenBeforeExport warns that an exported model may already have been trained on the topic's rows. It is silent if the job
 // file says where in the topic to start.
-func (j *pendingJob) warnOfRowsSeenBeforeExport(context.Context) error {
+func (j *placedJob) warnOfRowsSeenBeforeExport() string {
 	s := j.doc.Spec
 	saysStart := j.offsets || j.doc.Says("stream.from") || s.Stream.FromEventTime != ""
 	hasBacklog := j.info.Next.Rows() > tidemill.Cut(s.Stream.Offsets).Rows()
 	if j.trained.warmStart != nil && j.trained.file.Manifest.Trained && hasBacklog && !saysStart {
-		j.addUserNote("the model is already trained, and the job reads the topic from its first row. Rows on which it was trained are not unseen, " +
-			"so their losses are too low. To start after them, set stream.from_event_time, or stream.from: latest")
+		return "the model is already trained, and the job reads the topic from its first row. Rows on which it was trained are not unseen, " +
+			"so their losses are too low. To start after them, set stream.from_event_time, or stream.from: latest"
 	}
-	return nil
+	return ""
 }
 
 // storeGraphWithoutRows stores a copy of the graph file without its trained embedding rows, and makes the job refer to that copy.
 // Workers, servers and scorers therefore never load the rows from the file.
-func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
+func (j *placedJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 	if f := j.trained.file; f == nil || !f.Manifest.HasRows() {
 		return nil
 	}
@@ -110,10 +109,7 @@ func (j *pendingJob) storeGraphWithoutRows(ctx context.Context) (err error) {
 }
 
 // writeTrainedGraphSnapshot writes the first snapshot of a job that starts from the trained weights in its graph file.
-func (j *pendingJob) writeTrainedGraphSnapshot(ctx context.Context) error {
-	if j.trained.warmStart == nil {
-		return nil
-	}
+func (j *placedJob) writeTrainedGraphSnapshot(ctx context.Context) error {
 	m, err := model.CompileWithOptions(&j.a.Spec, j.info.Schema, engine.Options{Graph: j.graph})
 	if err != nil {
 		return err

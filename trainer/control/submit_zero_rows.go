@@ -115,18 +115,22 @@ func checkReadsWholeTopic(doc *spec.Document) error {
 
 // findSparseSeries returns the order for a job's pipe. It infers the job's series and time column from the topic without rows of 0.
 func (svc *Service) findSparseSeries(ctx context.Context, doc *spec.Document) (_ *wire.PipeOrder, notes []string, err error) {
-	j := &pendingJob{svc: svc, doc: doc, writtenLabel: doc.Spec.Label}
-	defer j.close()
-	err = runUntilFirstError(ctx, j.inferKafkaColumns, j.openTopic, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.compileSpec, j.checkSeriesFit)
+	opened, err := svc.open(ctx, doc, &submitOptions{}, nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer opened.topic.Close()
+	j := &checkedJob{inferredJob: inferredJob{openedJob: *opened}}
+	err = runUntilFirstError(ctx, j.traceLookups, j.loadScoreModelFiles, j.chooseFeatures, j.compileSpec, j.checkSeriesFit)
 	if err != nil {
 		return nil, nil, err
 	}
 	change, err := j.checkInputsOfZeroRows(ctx)
-	return &wire.PipeOrder{ZerosOf: doc.Spec, UntilEnd: doc.Spec.Train.UntilEnd, InputsChange: change}, j.out.Notes, err
+	return &wire.PipeOrder{ZerosOf: doc.Spec, UntilEnd: doc.Spec.Train.UntilEnd, InputsChange: change}, j.notes, err
 }
 
 // checkSeriesFit refuses a job whose series will not fit into memory. It reads the topic only if that has enough rows for so many.
-func (j *pendingJob) checkSeriesFit(ctx context.Context) error {
+func (j *checkedJob) checkSeriesFit(ctx context.Context) error {
 	s, n := j.doc.Spec, j.info.Next.Rows()-j.info.First.Rows()
 	free, known := ram.AvailableForHeap()
 	if !known || n*zerofill.MaxSeriesBytes <= free || len(s.Series.By) == 0 {
@@ -196,7 +200,7 @@ func (svc *Service) checkTopicHasZeroRows(ctx context.Context, s *tidemill.Spec,
 
 // checkZeroRows refuses a job that has series.missing without its pipe, as it may inherit from a snapshot. An offline job has no pipe, so
 // its inputs are checked here.
-func (j *pendingJob) checkZeroRows(ctx context.Context) error {
+func (j *checkedJob) checkZeroRows(ctx context.Context) error {
 	s := j.doc.Spec
 	switch {
 	case !zerofill.Wanted(s):
@@ -210,7 +214,7 @@ func (j *pendingJob) checkZeroRows(ctx context.Context) error {
 
 // checkInputsOfZeroRows reads the topic without rows of 0, and refuses a job if many of those would lack one of its inputs. It reports
 // whether any input changes within a series.
-func (j *pendingJob) checkInputsOfZeroRows(ctx context.Context) (change bool, err error) {
+func (j *checkedJob) checkInputsOfZeroRows(ctx context.Context) (change bool, err error) {
 	s, inputs := j.doc.Spec, j.otherInputs()
 	if len(inputs) == 0 {
 		return false, nil
@@ -230,7 +234,7 @@ func (j *pendingJob) checkInputsOfZeroRows(ctx context.Context) (change bool, er
 
 // otherInputs returns the topic's columns that a job learns from, apart from its label, its time, its key and joined columns. A job that is
 // completed offline may have no look-ups, so its joined columns are also recognized by the dot in their names.
-func (j *pendingJob) otherInputs() (inputs []string) {
+func (j *checkedJob) otherInputs() (inputs []string) {
 	s := *j.doc.Spec
 	s.Where = ""
 	_, read := lookup.Needed(slices.Concat(s.Stream.Lookups, j.offlineJoins), used.Columns(&s))

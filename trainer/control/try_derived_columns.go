@@ -35,11 +35,11 @@ func maxTrialRows(s *tidemill.Spec) int64 {
 }
 
 // tryDerivedColumns runs the trials, and adds their columns to s.
-func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) error {
+func (j *inferredJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) error {
 	if s.Architecture.Kind != tidemill.Auto { // such a job can only get a note
 		return tasks.Refine(ctx, j.forInference(), s)
 	}
-	// pendingJob.compileSpec reports invalid dedup settings later
+	// compileSpec reports invalid dedup settings later
 	if s.Dedup.Column != "" && (s.Time.Column == "" || len(windowed.FindSpecProblems(s, j.info.Schema)) > 0) {
 		return nil
 	}
@@ -68,7 +68,7 @@ func (j *pendingJob) tryDerivedColumns(ctx context.Context, s *tidemill.Spec) er
 }
 
 // tryTimeTrendFeature adds the event time as a numeric feature, if that lowers the loss on the newest rows of a sample.
-func (j *pendingJob) tryTimeTrendFeature(ctx context.Context, s *tidemill.Spec) error {
+func (j *inferredJob) tryTimeTrendFeature(ctx context.Context, s *tidemill.Spec) error {
 	if !autospec.HasTimeColumn(s) {
 		return nil
 	}
@@ -97,14 +97,14 @@ func hasWindowOverLabel(s *tidemill.Spec) bool {
 }
 
 // isLabelDelayKnown reports whether the job has an explicit label delay (even 0) or an implied one.
-func (j *pendingJob) isLabelDelayKnown() bool {
+func (j *inferredJob) isLabelDelayKnown() bool {
 	return j.doc.Says("label.delay") || !j.doc.Spec.Label.Delay.IsZero()
 }
 
 // tryWindowsOverLabel adds windowed aggregates over the label if they lower the loss and the job's label delay is known. Without
 // a known delay it adds only a note, because a model that relies on labels that have not arrived yet is worse than one
 // without them.
-func (j *pendingJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec) error {
+func (j *inferredJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec) error {
 	if s.Label.Delay.Forever {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 const lateLabelRows = 1 << 26
 
 // tryKeyFeatures chooses among each key's id, its earlier labels and ratios to its means, by the loss at the label delay.
-func (j *pendingJob) tryKeyFeatures(ctx context.Context, s *tidemill.Spec) error {
+func (j *inferredJob) tryKeyFeatures(ctx context.Context, s *tidemill.Spec) error {
 	if s.Label.Delay.Time <= 0 {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (j *pendingJob) tryKeyFeatures(ctx context.Context, s *tidemill.Spec) error
 }
 
 // servableWindowsCheck returns a function that reports whether replicas can compute the windows of a variant of the job.
-func (j *pendingJob) servableWindowsCheck(ctx context.Context) (func(*tidemill.Spec) bool, error) {
+func (j *inferredJob) servableWindowsCheck(ctx context.Context) (func(*tidemill.Spec) bool, error) {
 	pipes, err := j.svc.listPipes(ctx)
 	return func(s *tidemill.Spec) bool {
 		steps, err := route.FindPipes(s, j.info.Schema, pipes)

@@ -19,7 +19,7 @@ import (
 // them in its windows and skips them in training. Its settings come from the other rows.
 
 // findUnknownLabels sets j.unknownLabels.
-func (j *pendingJob) findUnknownLabels(ctx context.Context) (err error) {
+func (j *inferredJob) findUnknownLabels(ctx context.Context) (err error) {
 	s, implied := j.doc.Spec, j.join
 	if !task.Label.In(s) || !isPipeOfStatement(s.Stream.Topic) {
 		return nil
@@ -34,16 +34,15 @@ func (j *pendingJob) findUnknownLabels(ctx context.Context) (err error) {
 }
 
 // skipUnknownLabels makes the job skip the rows without a label, so that they are no bad rows.
-func (j *pendingJob) skipUnknownLabels(context.Context) error {
+func (j *inferredJob) skipUnknownLabels() {
 	if j.unknownLabels != "" {
 		j.doc.Change(func(s *tidemill.Spec) { s.Label.Missing = cmp.Or(s.Label.Missing, tidemill.MissingSkip) })
 	}
-	return nil
 }
 
 // joinWithoutUnknownRows returns the label join that fills the job's topic, if it leaves out rows that the job's windows or dedup must
 // count. Otherwise it returns nil.
-func (j *pendingJob) joinWithoutUnknownRows(ctx context.Context) (*wire.PipeStatus, error) {
+func (j *placedJob) joinWithoutUnknownRows(ctx context.Context) (*wire.PipeStatus, error) {
 	s := j.doc.Spec
 	countsThem := func(m tidemill.MemorySpec) bool { return m.Expr == "" && !windowed.DependsOnLabel(s, &m) }
 	if j.unknownLabels == "" || (s.Dedup.Column == "" && !slices.ContainsFunc(s.Columns, countsThem)) {
@@ -58,7 +57,7 @@ func (j *pendingJob) joinWithoutUnknownRows(ctx context.Context) (*wire.PipeStat
 }
 
 // checkUnknownRowsForWindows refuses windows and dedup on a topic that lacks more than one row in a hundred for want of a label.
-func (j *pendingJob) checkUnknownRowsForWindows(ctx context.Context) error {
+func (j *placedJob) checkUnknownRowsForWindows(ctx context.Context) error {
 	p, err := j.joinWithoutUnknownRows(ctx)
 	if p == nil || j.info.Next.Rows() == 0 { // the rows of a deleted topic are joined anew
 		return err
@@ -73,7 +72,7 @@ func (j *pendingJob) checkUnknownRowsForWindows(ctx context.Context) error {
 
 // requestUnknownRows makes the label join write the rows with an unknown label from now on, if the job must count them. It leaves the
 // join as it is while a pipe, or a job that does not skip such rows, reads the topic.
-func (j *pendingJob) requestUnknownRows(ctx context.Context) error {
+func (j *placedJob) requestUnknownRows(ctx context.Context) error {
 	p, err := j.joinWithoutUnknownRows(ctx)
 	if p == nil || tidemill.JobOver(p.State) {
 		return err
@@ -93,7 +92,7 @@ func (j *pendingJob) requestUnknownRows(ctx context.Context) error {
 }
 
 // withLabelRequired returns a spec whose where also excludes the rows with an unknown label.
-func (j *pendingJob) withLabelRequired(s *tidemill.Spec) *tidemill.Spec {
+func (j *inferredJob) withLabelRequired(s *tidemill.Spec) *tidemill.Spec {
 	if j.unknownLabels == "" {
 		return s
 	}
@@ -106,7 +105,7 @@ func (j *pendingJob) withLabelRequired(s *tidemill.Spec) *tidemill.Spec {
 }
 
 // specFromFirstLabels returns the job's spec with start offsets that lie after the rows before the first known labels.
-func (j *pendingJob) specFromFirstLabels(ctx context.Context) (*tidemill.Spec, error) {
+func (j *placedJob) specFromFirstLabels(ctx context.Context) (*tidemill.Spec, error) {
 	if j.unknownLabels == "" {
 		return j.doc.Spec, nil
 	}
