@@ -249,16 +249,12 @@ func checkTopicIDAndPartition(info *source.Info, identity string, partition int)
 
 // retryTransient repeats try until it succeeds, fails with an error that is not transient, or ctx ends.
 func (o *trainingLoop) retryTransient(ctx context.Context, try func() error) error {
-	for wait := (retry.Backoff{First: retryFirst, Most: retryMax}); ; {
-		err := try()
-		if !wire.IsTransient(err) || ctx.Err() != nil {
-			return err
+	return retry.Backoff{First: retryFirst, Most: retryMax}.While(ctx, func(err error) bool {
+		if wire.IsTransient(err) {
+			o.w.cfg.Logger.Warn("will try again", "what", "begin a partition", "job", o.job, "partition", o.partition, "err", err)
 		}
-		o.w.cfg.Logger.Warn("will try again", "what", "begin a partition", "job", o.job, "partition", o.partition, "err", err)
-		if !wait.Wait(ctx) {
-			return err
-		}
-	}
+		return wire.IsTransient(err)
+	}, try)
 }
 
 func (o *trainingLoop) run(ctx context.Context) error {

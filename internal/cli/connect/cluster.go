@@ -49,7 +49,7 @@ func CallWithRetry[T any](ctx context.Context, c *Cluster, f func(ctx context.Co
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	for {
-		v, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
+		v, err := retry.WhileNotReady(ctx, ReadyTimeout, func() (T, error) { return f(ctx) })
 		if err != nil {
 			err = c.AddHintIfUnreachable(ctx, err)
 		}

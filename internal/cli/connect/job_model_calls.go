@@ -34,7 +34,7 @@ func (c *Cluster) Follow(ctx context.Context, job string, f func(jobs.Status) (e
 // Submit starts a job. It has no time limit, for two reasons. A job that lists no features first runs trial trainings,
 // which take longer on a busy node. A bounded job with a label join starts only after all joined rows are written.
 func (c *Cluster) Submit(ctx context.Context, job *jobs.Submission) (jobs.SubmitStatus, error) {
-	st, err := RetryWhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
+	st, err := retry.WhileNotReady(ctx, ReadyTimeout, func() (jobs.SubmitStatus, error) { return c.Jobs.Submit(ctx, job) })
 	if err != nil {
 		err = c.AddHintIfUnreachable(ctx, err)
 	}

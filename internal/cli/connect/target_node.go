@@ -18,7 +18,6 @@ import (
 	"github.com/tidemill/tidemill/internal/net/owner"
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/node"
-	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 const (
@@ -175,15 +174,4 @@ func errUnresponsive(who, addr string) error {
 
 func errHandshake(who, addr, why string) error {
 	return fmt.Errorf("cannot connect to the %s at %s: %s; check --tls-cert, --tls-key and --tls-ca: %w", who, addr, why, tidemill.ErrUnavailable)
-}
-
-// RetryWhileNotReady retries f with back-off while it returns ErrNotReady, for at most the given time.
-func RetryWhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (T, error) {
-	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
-	for {
-		v, err := f()
-		if !errors.Is(err, tidemill.ErrNotReady) || time.Since(begin) > most || !wait.Wait(ctx) {
-			return v, err
-		}
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/display"
 	"github.com/tidemill/tidemill/internal/cli/oipclient"
 	"github.com/tidemill/tidemill/internal/node"
+	"github.com/tidemill/tidemill/internal/system/retry"
 	"github.com/tidemill/tidemill/internal/text/zone"
 )
 
@@ -32,7 +33,7 @@ func (l *learnRun) exampleCommands(ctx context.Context, model string) (predict, 
 		return "", "", err
 	}
 	defer conn.Close()
-	about, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.ModelMetadata, error) { return oipclient.New(conn).Describe(ctx, model, "") })
+	about, err := retry.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.ModelMetadata, error) { return oipclient.New(conn).Describe(ctx, model, "") })
 	if err != nil {
 		return "", "", err
 	}

@@ -46,7 +46,7 @@ func SetVersionLabel(ctx context.Context, p *connect.Target, l judge.Label) (map
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
-	all, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
+	all, err := retry.WhileNotReady(ctx, connect.ReadyTimeout, func() (map[string]int64, error) {
 		return c.Judge.Label(ctx, l)
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package oipclient
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -113,11 +112,9 @@ func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	begin, wait := time.Now(), retry.Backoff{First: 20 * time.Millisecond, Most: time.Second}
-	a, err := p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
-	for errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) < readyTimeout && wait.Wait(ctx) {
-		a, err = p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
-	}
+	a, err := retry.WhileNotReady(ctx, readyTimeout, func() (PredictionResponse, error) {
+		return p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
+	})
 	if err != nil {
 		return a, err
 	}

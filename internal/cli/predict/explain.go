@@ -17,6 +17,7 @@ import (
 	"github.com/tidemill/tidemill/internal/net/rpc"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // Explanation explains the prediction for one row.
@@ -105,7 +106,7 @@ func (q *modelSession) newExplainFunc(ctx context.Context, each func(*Explanatio
 		if !past {
 			ctx = q.fillingNulls(ctx)
 		}
-		e, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.ExplainedPredictions, error) {
+		e, err := retry.WhileNotReady(ctx, connect.ReadyTimeout, func() (*oipclient.ExplainedPredictions, error) {
 			return q.client.Explain(ctx, q.model, version, columns, part, made, detail)
 		})
 		if err == nil && (q.pins || past) {

@@ -20,6 +20,7 @@ import (
 	"github.com/tidemill/tidemill/internal/node"
 	"github.com/tidemill/tidemill/internal/stream/source/file"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
 // modelSession is a connection to one model, together with the input whose rows are sent to it.
@@ -115,7 +116,7 @@ var arrowTypes = map[string]arrow.DataType{
 // loadColumnTypes finds the columns that a version takes, and sets their types in q.opts. If q.pins is set, it pins the version.
 func (q *modelSession) loadColumnTypes(ctx context.Context) error {
 	noted := false
-	takes, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.ModelMetadata, err error) {
+	takes, err := retry.WhileNotReady(ctx, connect.ReadyTimeout, func() (takes oipclient.ModelMetadata, err error) {
 		if !q.pins {
 			takes, err = q.client.Describe(ctx, q.model, q.version)
 		} else if q.pinned, err = q.client.PinVersion(ctx, q.model, q.version); err == nil {
@@ -177,7 +178,7 @@ func (q *modelSession) predictChunk(ctx context.Context, c file.Chunk, then arro
 	}
 	ctx, cancel := context.WithTimeout(ctx, connect.CallTimeout)
 	defer cancel()
-	ans, err := connect.RetryWhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.PredictionResponse, error) {
+	ans, err := retry.WhileNotReady(ctx, connect.ReadyTimeout, func() (oipclient.PredictionResponse, error) {
 		return q.client.Predict(ctx, q.model, q.version, q.signature.Columns(c.Rows.Schema()), c.Rows, q.named...)
 	})
 	if err != nil {

@@ -105,6 +105,7 @@ var heavy = []struct {
 	// internal/cli/connect may import NATS only to pass a connection from internal/net/broker to internal/stream/source/nats.
 	{"github.com/nats-io/nats.go", []string{"internal/net/broker", "internal/stream/source/nats", "internal/net/lease/natskv", "internal/node", "internal/store/backup", "internal/cli/connect"}, "another stream or lease store replaces packages, not code all over"},
 	{"github.com/twmb/franz-go", []string{"internal/stream/source/kafka"}, "Kafka is one stream among others; who reads it does not know its client"},
+	{"github.com/twmb/avro", []string{"internal/stream/source/kafka"}, "only Kafka's records are in Avro"},
 	{"github.com/hashicorp/memberlist", []string{"internal/net/cluster"}, "gossip never decides, so nobody else may ask it"},
 	{"github.com/goccy/go-yaml", []string{"internal/job/spec"}, "one place reads specs and knows positions in them"},
 	{"github.com/spf13", []string{"cmd"}, "flags are the command's; libraries take structs"},
@@ -246,8 +247,9 @@ var edges = []string{"client.go", "server.go", "grpc.go", "grpc_handover.go", "g
 
 // elsewhere lists the other files that may use generated messages, each with its reason.
 var elsewhere = map[string]string{
-	"internal/cli/oipclient/client.go": "the whole package is a client",
-	"internal/node/node.go":            "registers the object store's server",
+	"internal/compute/foreign/onnx/protobuf_decoding.go": "converts the messages of a model file",
+	"internal/cli/oipclient/client.go":                   "the whole package is a client",
+	"internal/node/node.go":                              "registers the object store's server",
 }
 
 func TestWireTypesStopAtTheEdge(t *testing.T) {

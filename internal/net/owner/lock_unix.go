@@ -11,7 +11,8 @@ import (
 // readFlags open a file of tokens that another user may have replaced by a link or a pipe.
 const readFlags = os.O_RDONLY | syscall.O_NOFOLLOW | syscall.O_NONBLOCK
 
-// lock locks f until it is closed, or the process ends.
+// lock locks f until it is closed, or the process ends. These locks are taken on open files, so that the owner, the content and the lock are
+// those of one file. The library flock opens a path again.
 func lock(f *os.File) error { return syscall.Flock(int(f.Fd()), syscall.LOCK_EX) }
 
 // isHeldByOwnNode reports whether f belongs to this user, and is locked. It may leave a shared lock, which ends when f is closed.

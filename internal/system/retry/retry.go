@@ -13,20 +13,16 @@ import (
 
 // Do repeats f with back-off until it succeeds, fails with a permanent error, or ctx ends.
 func Do(ctx context.Context, log *slog.Logger, what string, f func() error) error {
-	wait := Backoff{First: 20 * time.Millisecond, Most: outageWait}
-	for {
-		err := f()
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case IsPermanent(err):
-			return err
+	err := Backoff{First: 20 * time.Millisecond, Most: outageWait}.While(ctx, func(err error) bool {
+		if !IsPermanent(err) {
+			log.Warn("will try again", "what", what, "err", err)
 		}
-		log.Warn("will try again", "what", what, "err", err)
-		wait.Wait(ctx)
+		return !IsPermanent(err)
+	}, f)
+	if err != nil {
+		return cmp.Or(ctx.Err(), err)
 	}
+	return nil
 }
 
 // DoRead repeats f, a read operation, with back-off until it succeeds, fails permanently, or ctx ends. Unlike Do, it
@@ -52,4 +48,15 @@ func IsPermanent(err error) bool {
 // IsDataLoss reports whether err means that the data to be read is corrupt or missing.
 func IsDataLoss(err error) bool {
 	return errors.Is(err, tidemill.ErrCorrupt) || errors.Is(err, tidemill.ErrNotFound)
+}
+
+// WhileNotReady repeats f with back-off while it returns tidemill.ErrNotReady, for at most the given time.
+func WhileNotReady[T any](ctx context.Context, most time.Duration, f func() (T, error)) (v T, err error) {
+	begin := time.Now()
+	again := func(err error) bool { return errors.Is(err, tidemill.ErrNotReady) && time.Since(begin) <= most }
+	err = Backoff{First: 20 * time.Millisecond, Most: time.Second}.While(ctx, again, func() (err error) {
+		v, err = f()
+		return err
+	})
+	return v, err
 }

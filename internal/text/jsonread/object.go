@@ -98,16 +98,19 @@ func (r *Reader) key(seen *keySet) (key []byte, err error) {
 	if r.Next() != '"' {
 		return nil, r.ErrorAtOffset("a key is expected")
 	}
+	r.keyAt = r.pos
 	key, plain := r.plainText()
 	if !plain {
 		if key, err = r.AppendText(nil); err != nil {
 			return nil, err
 		}
 	}
-	if !seen.add(key) {
+	switch {
+	case r.Unchecked:
+		seen.n++
+	case !seen.add(key):
 		return nil, r.ErrorAtOffset("key " + strconv.Quote(TruncateForMessage(string(key))) + " is given twice")
-	}
-	if seen.n > uncountedKeys {
+	case seen.n > uncountedKeys:
 		if r.keys == maxKeys {
 			return nil, r.ErrorAtOffset("more than " + strconv.Itoa(maxKeys) + " keys")
 		}

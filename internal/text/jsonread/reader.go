@@ -2,6 +2,7 @@ package jsonread
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -27,11 +28,18 @@ const (
 type Reader struct {
 	// TrailingCommas allows a comma after the last member of an object, as in files.
 	TrailingCommas bool
+	// OnlyFinite refuses NaN and Infinity.
+	OnlyFinite bool
+	// Unchecked leaves duplicate keys and invalid UTF-8 to the caller, who may not care about them in a value that it skips.
+	Unchecked bool
 
 	data  []byte
 	pos   int
 	depth int
 	keys  int // number of keys of the open objects that count towards maxKeys
+
+	keyAt   int    // see KeyOffset
+	problem string // see Problem
 }
 
 // New returns a Reader that reads from data. It does not copy data.
@@ -39,8 +47,18 @@ func New(data []byte) Reader { return Reader{data: data} }
 
 // ErrorAtOffset returns an error with the message what and the Reader's current byte offset.
 func (r *Reader) ErrorAtOffset(what string) error {
+	r.problem = what
 	return &tidemill.InputError{Place: tidemill.Place{Offset: -1}, What: "JSON: " + what + " at byte " + strconv.Itoa(r.pos)}
 }
+
+// Problem returns the message of the Reader's last error, without its offset.
+func (r *Reader) Problem() string { return r.problem }
+
+// Offset returns the number of bytes that the Reader has consumed.
+func (r *Reader) Offset() int { return r.pos }
+
+// KeyOffset returns the offset of the key that Members has read last.
+func (r *Reader) KeyOffset() int { return r.keyAt }
 
 // Next skips white space and returns the next byte without consuming it. It returns 0 at the end of the input.
 func (r *Reader) Next() byte {
@@ -121,6 +139,18 @@ func (r *Reader) plainText() ([]byte, bool) {
 	return r.data[start:end:end], true
 }
 
+// BorrowText reads a string. The result is a part of the input if the string is plain ASCII, and is otherwise appended to *buffer.
+func (r *Reader) BorrowText(buffer *[]byte) (text []byte, err error) {
+	if r.Next() == '"' {
+		if text, plain := r.plainText(); plain {
+			return text, nil
+		}
+	}
+	start := len(*buffer)
+	*buffer, err = r.AppendText(*buffer)
+	return slices.Clip((*buffer)[start:]), err
+}
+
 // AppendText appends the contents of a string to dst.
 func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 	if r.Next() != '"' {
@@ -147,7 +177,7 @@ func (r *Reader) AppendText(dst []byte) ([]byte, error) {
 			return dst, r.ErrorAtOffset("a control character in a string")
 		default:
 			x, size := utf8.DecodeRune(r.data[r.pos:])
-			if x == utf8.RuneError && size == 1 {
+			if x == utf8.RuneError && size == 1 && !r.Unchecked {
 				return dst, r.ErrorAtOffset("invalid UTF-8")
 			}
 			dst = append(dst, r.data[r.pos:r.pos+size]...)
@@ -242,7 +272,10 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 		r.pos++
 	}
 	if at() == '0' {
-		r.pos++
+		if r.pos++; at()-'0' <= 9 {
+			r.pos = start
+			return nil, false, r.ErrorAtOffset("a number without a leading zero is expected")
+		}
 	} else if !digits() {
 		return nil, false, r.ErrorAtOffset("a number is expected")
 	}
@@ -339,8 +372,8 @@ func (r *Reader) Skip() ([]byte, error) {
 		}
 	case (c == '-' && !r.isNext("-Infinity")) || (c >= '0' && c <= '9'):
 		_, _, err = r.Number()
-	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"), r.ConsumeLiteral("NaN"):
-	case r.ConsumeLiteral("Infinity"), r.ConsumeLiteral("-Infinity"):
+	case r.ConsumeLiteral("true"), r.ConsumeLiteral("false"), r.ConsumeLiteral("null"):
+	case !r.OnlyFinite && (r.ConsumeLiteral("NaN") || r.ConsumeLiteral("Infinity") || r.ConsumeLiteral("-Infinity")):
 	case r.pos == len(r.data):
 		err = r.ErrorAtOffset("the text ends early")
 	default:

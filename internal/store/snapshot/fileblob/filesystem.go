@@ -89,3 +89,13 @@ func errorKind(err error) error {
 		return cause
 	}
 }
+
+// syncDir flushes a directory to disk, so that its entries survive a power failure.
+func syncDir(path string) error {
+	d, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	return d.Sync()
+}

@@ -24,13 +24,11 @@ const (
 // withRetries repeats f, a call that has no effect if it is repeated, while the store is unavailable. The waits are short,
 // because the roles have retry loops of their own, and commands should report an outage promptly.
 func withRetries(ctx context.Context, f func() error) error {
-	wait := retry.Backoff{First: 50 * time.Millisecond, Most: time.Second}
-	for try := 1; ; try++ {
-		err := rpc.FromStatus(f())
-		if try == attempts || !errors.Is(err, tidemill.ErrUnavailable) || !wait.Wait(ctx) {
-			return err
-		}
-	}
+	failures := 0
+	return retry.Backoff{First: 50 * time.Millisecond, Most: time.Second}.While(ctx, func(err error) bool {
+		failures++
+		return failures < attempts && errors.Is(err, tidemill.ErrUnavailable)
+	}, func() error { return rpc.FromStatus(f()) })
 }
 
 // call makes a unary call with a time limit and retries.

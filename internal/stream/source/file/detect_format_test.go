@@ -173,7 +173,7 @@ func TestDoubts(t *testing.T) {
 		{"stray.csv", "a,b\n1,Zoë\n2,Zo\xeb\n3,Noël\n", "stray.csv:3:5: not UTF-8"},
 		{"units.csv", "a,b\n1,2 kg\n3,4 kg\n" + strings.Repeat("5,6 kg\n", 1100) + "7,8 m\n", `"8 m" cannot be converted to kg`},
 		{"open.json", "[{\"a\": 1},\n {\"a\": 2", "open.json:2:9: the file ends within an object"},
-		{"list.json", "[{\"a\": 1}, {\"a\": 2, \"b\" 3}]", "list.json:1:25: ':' expected"},
+		{"list.json", "[{\"a\": 1}, {\"a\": 2, \"b\" 3}]", "list.json:1:25: a colon is expected"},
 		{"late.csv", "id\n" + strings.Repeat("12345\n", 1100) + "01234\n", `"01234" would lose its leading zero or plus as a number (keep the value unchanged with a schema that has the line id: text)`},
 		{"wide.csv", "id\n1.5\n" + strings.Repeat("2\n", 1100) + "9007199254740993\n", `"9007199254740993" would lose digits`},
 	} {

@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
+	"github.com/tidemill/tidemill/internal/text/jsonread"
 )
 
 // This file turns JSON lists into columns. A list of objects gives one list per member, and item k of each is from object k.
@@ -36,31 +38,17 @@ func (m *MemberList) padTo(n int) {
 // It is nil if text is not a list of objects and nulls, or if its objects have so few members in common that the lists would be
 // many times larger than text.
 func SplitObjectList(text []byte) (members []MemberList, absent []byte) {
-	p := jsonParser{b: text}
-	if !p.acceptByte('[') {
-		return nil, nil
-	}
+	p := newJSONParser(text, nil, nil, false)
 	s := objectListSplitter{at: map[string]int{}, budget: 16*len(text) + 1<<16}
-	p.text = new([]byte)
-	p.skipSpace()
-	for more := !p.acceptByte(']'); more; s.objects++ {
-		p.skipSpace()
-		from := p.i
-		if from == len(text) || (text[from] != '{' && text[from] != 'n') {
-			return nil, nil
+	err := p.Array(func(int) error {
+		item, err := p.Skip()
+		if err == nil && item[0] != 'n' && (item[0] != '{' || !s.addObject("", item, 0)) {
+			err = errors.ErrUnsupported
 		}
-		if p.skipValue() != nil {
-			return nil, nil
-		}
-		if text[from] == '{' && !s.addObject("", text[from:p.i], 0) {
-			return nil, nil
-		}
-		p.skipSpace()
-		if more = p.acceptByte(','); !more && !p.acceptByte(']') {
-			return nil, nil
-		}
-	}
-	if len(s.members)*s.objects > s.budget {
+		s.objects++
+		return err
+	})
+	if err != nil || len(s.members)*s.objects > s.budget {
 		return nil, nil
 	}
 	all := append(s.members, MemberList{JSON: []byte{'['}})
@@ -73,12 +61,8 @@ func SplitObjectList(text []byte) (members []MemberList, absent []byte) {
 
 // IsListOfLists reports whether a JSON value is a list that is empty or begins with a list. A column of text takes such a value as its text.
 func IsListOfLists(text []byte) bool {
-	p := jsonParser{b: text}
-	if !p.acceptByte('[') {
-		return false
-	}
-	p.skipSpace()
-	return p.acceptByte('[') || p.acceptByte(']')
+	r := jsonread.New(text)
+	return r.ConsumeLiteral("[") && (r.Next() == '[' || r.Next() == ']')
 }
 
 // objectListSplitter holds the state of SplitObjectList.
@@ -126,7 +110,7 @@ func (s *jsonScanner) forEachMemberList(p *jsonParser, name []byte, at int, v js
 		return f(name, at, v)
 	}
 	pass := func(name, text []byte) *recordError {
-		list, bad := (&jsonParser{b: text, text: new([]byte), items: p.items}).value()
+		list, bad := newJSONParser(text, new([]byte), p.items, false).value()
 		if bad != nil {
 			bad.at = v.at
 			return bad

@@ -21,46 +21,24 @@ type Layer struct {
 // ForEachJSONMember calls f with the name and the JSON text of each member of an object, in order. It reports whether the input
 // is a valid JSON object. f must not change the slices.
 func ForEachJSONMember(object []byte, f func(name, value []byte)) bool {
-	var unescaped []byte
-	p := jsonParser{b: object, text: &unescaped}
-	p.skipSpace()
-	if !p.acceptByte('{') {
-		return false
-	}
-	p.skipSpace()
-	for more := !p.acceptByte('}'); more; {
-		p.skipSpace()
-		if p.i >= len(p.b) || p.b[p.i] != '"' {
-			return false
+	p := newJSONParser(object, nil, nil, false)
+	return p.Members(func(name []byte) error {
+		value, err := p.Skip()
+		if err == nil {
+			f(name, value)
 		}
-		name, bad := p.readString()
-		p.skipSpace()
-		if bad != nil || !p.acceptByte(':') {
-			return false
-		}
-		p.skipSpace()
-		from := p.i
-		if p.skipValue() != nil {
-			return false
-		}
-		f(name, bytes.TrimSpace(p.b[from:p.i]))
-		p.skipSpace()
-		if more = p.acceptByte(','); !more && !p.acceptByte('}') {
-			return false
-		}
-	}
-	p.skipSpace()
-	return p.i == len(p.b)
+		return err
+	}) == nil && p.End() == nil
 }
 
 // parseAndConvert parses the next value, rewrites it with the Layer's Convert function for its column, and passes the result
 // to f.
 func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
-	from := p.i
-	if bad := p.skipValue(); bad != nil {
+	from := p.Offset()
+	text, bad := p.skipValue()
+	if bad != nil {
 		return bad
 	}
-	text := bytes.TrimSpace(p.b[from:p.i])
 	if string(text) != "null" {
 		var err error
 		if text, err = s.layer.Convert[unsafeString(name)](text); err != nil && s.rules.isColumnUnused(s.at[unsafeString(name)]) {
@@ -69,7 +47,7 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 			return &recordError{at: from, what: fmt.Sprintf("field %s: %v", quoteTruncated(name), err)}
 		}
 	}
-	v, bad := (&jsonParser{b: text, text: p.text, items: p.items}).value()
+	v, bad := newJSONParser(text, p.text, p.items, false).value()
 	if bad != nil {
 		bad.at = from
 		return bad
@@ -81,9 +59,7 @@ func (s *jsonScanner) parseAndConvert(p *jsonParser, name []byte, at int, f func
 // atKafkaConnectFields reports whether p is at the list of field descriptions that Kafka Connect writes with each payload.
 func (s *jsonScanner) atKafkaConnectFields(p *jsonParser) bool {
 	ahead := *p
-	list := ahead.acceptByte('[')
-	ahead.skipSpace()
-	return list && ahead.acceptByte('{') && bytes.Contains(s.raw, []byte(`"payload"`))
+	return ahead.ConsumeLiteral("[") && ahead.Next() == '{' && bytes.Contains(s.raw, []byte(`"payload"`))
 }
 
 // dropNullObjectColumns removes the columns that were null or empty lists in some rows, and are objects or lists of them in the others.

@@ -392,49 +392,22 @@ func (s *jsonScanner) forEachOwnMember(f func(name []byte, at int, v jsonValue) 
 	if cap(s.text) < len(s.raw) {
 		s.text = make([]byte, 0, 2*len(s.raw)) // allocate up front, because parsed values keep slices of this buffer
 	}
-	p := jsonParser{b: s.raw, text: &s.text, items: &s.items, loose: !s.skipUnknown}
-	bad := s.parseObject(&p, f)
+	p := newJSONParser(s.raw, &s.text, &s.items, !s.skipUnknown)
+	bad := s.forEachFlattenedMember(p, 0, f)
+	if bad == nil {
+		bad = p.fault(p.End())
+	}
 	if bad != nil {
 		bad.before = s.before
 	}
 	return bad
 }
 
-func (s *jsonScanner) parseObject(p *jsonParser, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
-	p.skipSpace()
-	if !p.acceptByte('{') {
-		return p.expectedError("an object: {")
-	}
-	if bad := s.forEachFlattenedMember(p, 0, f); bad != nil {
-		return bad
-	}
-	p.skipSpace()
-	if p.i < len(p.b) {
-		return p.expectedError("the end of the line")
-	}
-	return nil
-}
-
-// forEachFlattenedMember calls f with each member of the object that p is inside. Members of a nested object get dotted names, such as
+// forEachFlattenedMember calls f with each member of the object that p is at. Members of a nested object get dotted names, such as
 // a.b. The first within bytes of s.path are the object's name and a dot. A name is valid only during the call of f.
 func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(name []byte, at int, v jsonValue) *recordError) *recordError {
-	p.skipSpace()
-	if p.acceptByte('}') {
-		return nil
-	}
-	for {
-		p.skipSpace()
-		at := p.i
-		if p.loose && p.acceptByte('}') {
-			return nil
-		}
-		if p.i >= len(p.b) || p.b[p.i] != '"' {
-			return p.expectedError("a field's name in quotes")
-		}
-		name, bad := p.readString()
-		if bad != nil {
-			return bad
-		}
+	return p.fault(p.Members(func(name []byte) error {
+		at := p.KeyOffset()
 		if within+len(name) > MaxName && !s.skipUnknown {
 			return nameTooLongError(at)
 		}
@@ -442,22 +415,17 @@ func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(n
 			s.path = append(s.path[:within], name...)
 			name = s.path
 		}
-		p.skipSpace()
-		if !p.acceptByte(':') {
-			return p.expectedError("':'")
-		}
-		p.skipSpace()
-		switch object := p.i < len(p.b) && p.b[p.i] == '{'; {
+		var bad *recordError
+		switch object := p.Next() == '{'; {
 		case len(s.skip) > 0 && s.skip[unsafeString(name)] || s.skipUnknown && !s.isKnownColumn(name) && !s.inner[unsafeString(name)]:
-			bad = p.skipValue()
+			_, bad = p.skipValue()
 		case !s.skipUnknown && unsafeString(name) == "schema.fields" && s.atKafkaConnectFields(p):
-			bad = p.skipValue()
+			_, bad = p.skipValue()
 		case s.layer.Convert[unsafeString(name)] != nil:
 			bad = s.parseAndConvert(p, name, at, f)
 		case object && s.outer && !s.inner[unsafeString(name)]:
-			bad = p.skipValue() // skip the object, because another object of the envelope supplies the column of this name
+			_, bad = p.skipValue() // skip the object, because another object of the envelope supplies the column of this name
 		case object && (!s.isKnownColumn(name) || s.inner[unsafeString(name)]):
-			p.i++
 			if bad = s.enterObject(p); bad == nil {
 				s.path = append(append(s.path[:0], name...), '.')
 				bad = s.forEachFlattenedMember(p, len(s.path), f)
@@ -473,17 +441,8 @@ func (s *jsonScanner) forEachFlattenedMember(p *jsonParser, within int, f func(n
 				bad = f(name, at, v)
 			}
 		}
-		if bad != nil {
-			return bad
-		}
-		p.skipSpace()
-		if p.acceptByte('}') {
-			return nil
-		}
-		if !p.acceptByte(',') {
-			return p.expectedError("',' or '}'")
-		}
-	}
+		return bad.asError()
+	}))
 }
 
 func (s *jsonScanner) isKnownColumn(name []byte) bool {
@@ -496,7 +455,7 @@ func (s *jsonScanner) hasFixedType(name string) bool { return s.isStored != nil 
 // enterObject enters a nested object, and fails if the nesting is too deep.
 func (s *jsonScanner) enterObject(p *jsonParser) *recordError {
 	if p.depth++; p.depth > maxObjectDepth {
-		return &recordError{at: p.i, what: fmt.Sprintf("objects are nested more than %d levels deep", maxObjectDepth)}
+		return &recordError{at: p.Offset() + 1, what: fmt.Sprintf("objects are nested more than %d levels deep", maxObjectDepth)}
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ type fieldSlotBinding struct {
 	fields []*fieldSlotBinding // the bindings of a record's fields, by position; trailing nils are omitted
 	// defaults store the default values of the fields that a record's schema lacks. They run if the record is not null.
 	defaults []func(values []fieldValue) error
+	avro     *avroTarget // created at the first Avro value that is decoded with this binding as its root
 }
 
 // findOrCreateAtPath returns the binding of the field at a path of positions, and creates it if needed.
@@ -207,7 +208,7 @@ func (f *recordFormat) isTypeReadAsRows(t avroOrProtoType) bool {
 		return true
 	}
 	own, ok := f.ownType.(*avroSchema)
-	return ok && slices.ContainsFunc(own.root.aliases, func(former string) bool { return matchesTypeName(t, former) })
+	return ok && slices.ContainsFunc(own.root.Aliases, func(former string) bool { return matchesTypeName(t, former) })
 }
 
 // matchesTypeName reports whether name is the full name of t, or its last parts.
@@ -281,13 +282,18 @@ func (d *avroOrProtoDecoder) Parse(r *kgo.Record) error {
 	if l.err != nil {
 		return l.err
 	}
-	for i := range d.values {
+	n := len(d.types)
+	for i := range n {
 		d.values[i].reset()
 	}
+	for _, i := range l.before {
+		d.values[n+i].reset()
+	}
+	d.values[2*n].reset()
+	d.values[2*n+1].reset()
 	if err := t.read(record, &l.root, d.values); err != nil {
 		return err
 	}
-	n := len(d.types)
 	deleted := &d.values[2*n+1]
 	op := flattenedDebeziumOperation(d.values[2*n].b, deleted.kind == kindBool && deleted.i != 0 || string(deleted.b) == "true")
 	if err := d.f.changes.checkOperation(op, l.readsRow); err != nil {
@@ -300,12 +306,16 @@ func (d *avroOrProtoDecoder) Parse(r *kgo.Record) error {
 	}
 	for i := range d.types {
 		v, c := &d.values[i], &d.f.columns[i]
+		if v.kind == kindNone && v.fault == nil {
+			continue
+		}
 		switch err := d.convertColumnValue(i); {
-		case err != nil && c.Unused:
+		case err == nil:
+		case c.Unused:
 			v.reset()
 		case errors.Is(err, skippedRecordError(tidemill.Unavailable)):
 			return err
-		case err != nil:
+		default:
 			return fmt.Errorf("field %q: %w", c.Name, err)
 		}
 		if clock := d.zones[i]; clock != nil && v.kind != kindNone && !v.local && !slices.Contains(l.local, i) {

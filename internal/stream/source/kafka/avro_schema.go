@@ -3,44 +3,38 @@ package kafka
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/twmb/avro"
+
 	"github.com/tidemill/tidemill"
 )
 
-// avroType describes a type of the Avro 1.12 specification, in as much detail as binary decoding needs.
+// avroType is a type of a parsed Avro schema, with its references resolved.
 type avroType struct {
+	*avro.SchemaNode
 	kind    string // one of null, boolean, int, long, float, double, bytes, string, enum, fixed, array, map, record and union
 	logical string
 	connect string      // the name of Kafka Connect's or Debezium's logical type
-	scale   int         // number of digits after the point, for a decimal
-	size    int64       // size in bytes of a value of the Avro type "fixed"
-	symbols [][]byte    // symbols of an enum type
+	name    string      // full name of a record, enum or fixed type
 	elem    *avroType   // element type, for an array or a map
 	fields  []avroField // fields of a record type
 	of      []*avroType // alternative types of a union
 	shape   *dataType   // the type's shape, cached by the method describe
-
-	name    string         // full name of a record, enum or fixed type
-	aliases []string       // former names of a record type
-	source  map[string]any // the type's definition in the schema; nil for a union or the bare name of a primitive type
 }
 
 type avroField struct {
-	name    string
-	aliases []string
-	t       *avroType
-	source  map[string]any // the field's definition in the schema
+	*avro.SchemaField
+	t *avroType
 }
 
 // avroSchema implements writerSchema and avroOrProtoType for an Avro record, or for a union that has records.
 type avroSchema struct {
 	root     *avroType
+	codec    *avro.Schema  // decodes a record; nil for other types
 	branches []*avroSchema // the alternatives, if root is a union
-	current  bool          // false with KafkaSpec.PlainRecords
 }
 
 func (s *avroSchema) pick([]byte) (avroOrProtoType, int, error) { return s, 0, nil }
@@ -80,230 +74,6 @@ func (s *avroSchema) record(name string) (avroOrProtoType, error) {
 		names = append(names, t.fullName())
 	}
 	return nil, tidemill.Invalid("the Avro schema has no record %q", "it has "+joinNamesTruncated(names), name)
-}
-
-// Limits on the size of a schema, far above those of any realistic schema.
-const (
-	maxAvroBytes = 256 << 10
-	maxAvroTypes = 4096
-	maxAvroDepth = 32
-)
-
-// avroParser parses an Avro schema. A named type can be referenced after its definition begins, including recursively.
-type avroParser struct {
-	names map[string]*avroType
-	types int
-
-	current bool // whether to accept a union of records
-	keys    bool // whether to accept any type, as a record with one field
-}
-
-// parseAvro parses the Avro schema of a spec.
-func parseAvro(text string, current bool) (*avroSchema, error) {
-	const remedy = "give the record schema that the producers use, as JSON"
-	if text == "" {
-		return nil, tidemill.Invalid("format avro needs a schema", "write avro: with the record schema, as JSON")
-	}
-	if len(text) > maxAvroBytes {
-		return nil, tidemill.Invalid("the Avro schema has %d bytes", fmt.Sprintf("use one of at most %d", maxAvroBytes), len(text))
-	}
-	s, err := newAvroParser(current).record(text)
-	if err != nil {
-		return nil, tidemill.Invalid("the Avro schema cannot be used: %v", remedy, err)
-	}
-	return s, nil
-}
-
-func newAvroParser(current bool) *avroParser {
-	return &avroParser{names: map[string]*avroType{}, current: current}
-}
-
-// record parses the schema of whole records.
-func (p *avroParser) record(text string) (*avroSchema, error) {
-	t, err := p.parseText(text)
-	if err != nil {
-		return nil, err
-	}
-	hasRecord := slices.ContainsFunc(t.nonNullBranches(), func(b *avroType) bool { return b.kind == "record" })
-	if !hasRecord && p.keys {
-		t = &avroType{kind: "record", fields: []avroField{{name: "value", t: t}}}
-	} else if !hasRecord || t.kind != "record" && !p.current {
-		return nil, fmt.Errorf("its top-level type is %s, not a record", t.kind)
-	}
-	t.describe()
-	s := &avroSchema{root: t, current: p.current}
-	for _, b := range t.of {
-		b.describe()
-		s.branches = append(s.branches, &avroSchema{root: b, current: p.current})
-	}
-	return s, nil
-}
-
-// addReferencedSchema parses a referenced schema, so that later schemas can use its named types.
-func (p *avroParser) addReferencedSchema(text string) error {
-	_, err := p.parseText(text)
-	return err
-}
-
-func (p *avroParser) parseText(text string) (*avroType, error) {
-	var v any
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber() // a default may have 64 bits
-	if err := cmp.Or(json.Unmarshal([]byte(text), new(json.RawMessage)), d.Decode(&v)); err != nil {
-		return nil, fmt.Errorf("it is not JSON: %w", err)
-	}
-	return p.parse(v, "", 0)
-}
-
-var avroPrimitives = []string{"null", "boolean", "int", "long", "float", "double", "bytes", "string"}
-
-func (p *avroParser) parse(v any, space string, depth int) (*avroType, error) {
-	if p.types++; p.types > maxAvroTypes || depth > maxAvroDepth {
-		return nil, fmt.Errorf("it has too many types, or nests too deeply")
-	}
-	switch v := v.(type) {
-	case string:
-		if slices.Contains(avroPrimitives, v) {
-			return &avroType{kind: v}, nil
-		}
-		for _, full := range []string{v, space + "." + v} {
-			if t := p.names[full]; t != nil {
-				return t, nil
-			}
-		}
-		return nil, fmt.Errorf("unknown type %q", v)
-	case []any:
-		t := &avroType{kind: "union"}
-		for _, b := range v {
-			bt, err := p.parse(b, space, depth+1)
-			if err != nil {
-				return nil, err
-			}
-			t.of = append(t.of, bt)
-		}
-		if len(t.of) == 0 {
-			return nil, fmt.Errorf("a union has no branches")
-		}
-		return t, nil
-	case map[string]any:
-		return p.parseComplexType(v, space, depth)
-	}
-	return nil, fmt.Errorf("%v is not a type", v)
-}
-
-func jsonStringMember(m map[string]any, key string) string {
-	s, _ := m[key].(string)
-	return s
-}
-
-func jsonNumberMember(m map[string]any, key string) (float64, bool) {
-	n, _ := m[key].(json.Number)
-	x, err := n.Float64()
-	return x, err == nil
-}
-
-func avroAliases(m map[string]any) (names []string) {
-	list, _ := m["aliases"].([]any)
-	for _, alias := range list {
-		if s, ok := alias.(string); ok {
-			names = append(names, s)
-		}
-	}
-	return names
-}
-
-func (p *avroParser) parseComplexType(m map[string]any, space string, depth int) (*avroType, error) {
-	kind, isName := m["type"].(string)
-	if !isName {
-		if m["type"] == nil {
-			return nil, fmt.Errorf("a type without \"type\"")
-		}
-		return p.parse(m["type"], space, depth+1)
-	}
-	t := &avroType{kind: kind, logical: jsonStringMember(m, "logicalType"), connect: jsonStringMember(m, "connect.name"), source: m}
-	if scale, ok := jsonNumberMember(m, "scale"); ok {
-		t.scale = int(max(-maxDecimal-1, min(scale, maxDecimal+1)))
-	}
-	full := ""
-	if kind == "record" || kind == "error" || kind == "enum" || kind == "fixed" {
-		name := jsonStringMember(m, "name")
-		if name == "" {
-			return nil, fmt.Errorf("a %s has no name", kind)
-		}
-		if ns := jsonStringMember(m, "namespace"); ns != "" {
-			space = ns
-		}
-		full = name
-		if dot := strings.LastIndexByte(name, '.'); dot >= 0 {
-			space = name[:dot]
-		} else if space != "" {
-			full = space + "." + name
-		}
-		if p.names[full] != nil {
-			return nil, fmt.Errorf("type %q is defined twice", full)
-		}
-		p.names[full], t.name, t.aliases = t, full, avroAliases(m)
-		if full == variableDecimal {
-			t.connect = full
-		}
-	}
-	switch kind {
-	case "record", "error":
-		t.kind = "record"
-		list, _ := m["fields"].([]any)
-		seen := map[string]bool{}
-		for _, f := range list {
-			fm, _ := f.(map[string]any)
-			name := jsonStringMember(fm, "name")
-			if name == "" || seen[name] {
-				return nil, fmt.Errorf("record %q has a field with a missing or duplicate name", full)
-			}
-			seen[name] = true
-			ft, err := p.parse(fm["type"], space, depth+1)
-			if err != nil {
-				return nil, fmt.Errorf("field %q: %w", name, err)
-			}
-			if ft == t {
-				return nil, fmt.Errorf("type %q contains itself", full)
-			}
-			t.fields = append(t.fields, avroField{name: name, aliases: avroAliases(fm), t: ft, source: fm})
-		}
-	case "enum":
-		list, _ := m["symbols"].([]any)
-		for _, s := range list {
-			sym, ok := s.(string)
-			if !ok {
-				return nil, fmt.Errorf("enum %q has a symbol that is not a string", full)
-			}
-			t.symbols = append(t.symbols, []byte(sym))
-		}
-		if len(t.symbols) == 0 {
-			return nil, fmt.Errorf("enum %q has no symbols", full)
-		}
-	case "fixed":
-		size, ok := jsonNumberMember(m, "size")
-		if !ok || size < 0 || size > maxAvroBytes || size != float64(int64(size)) {
-			return nil, fmt.Errorf("fixed %q has no size", full)
-		}
-		t.size = int64(size)
-	case "array", "map":
-		key := map[string]string{"array": "items", "map": "values"}[kind]
-		elem, err := p.parse(m[key], space, depth+1)
-		if err != nil {
-			return nil, err
-		}
-		t.elem = elem
-	default:
-		named, err := p.parse(kind, space, depth+1)
-		if err != nil {
-			return nil, err
-		}
-		if slices.Contains(avroPrimitives, kind) {
-			return t, nil // return t, which has the logical type, instead of the bare primitive
-		}
-		return named, nil
-	}
-	return t, nil
 }
 
 // nonNullBranches returns the types that a value of t can have, other than null.
@@ -349,12 +119,14 @@ func (t *avroType) describe() *dataType {
 		s.kind, s.scale = kindDecimal, anyScale
 	case s.kind == kindRecord:
 		for _, f := range t.fields {
-			s.fields = append(s.fields, schemaField{name: f.name, aliases: f.aliases, shape: f.t.describe(), fill: f.defaultValueFunc()})
+			s.fields = append(s.fields, schemaField{name: f.Name, aliases: f.Aliases, shape: f.t.describe(), fill: f.defaultValueFunc()})
 		}
 	case s.kind == kindBytes && t.logical == "decimal":
-		precision, _ := jsonNumberMember(t.source, "precision")
-		s.kind, s.scale, s.wide = kindDecimal, t.scale, mayOverflowInt64(t.scale, int64(precision))
-	case t.kind == "fixed" && t.logical == "uuid" && t.size == 16:
+		scale, _ := t.Props["scale"].(int64)
+		precision, _ := t.Props["precision"].(int64)
+		s.kind, s.scale = kindDecimal, boundedScale(scale)
+		s.wide = mayOverflowInt64(s.scale, precision)
+	case t.kind == "fixed" && t.logical == "uuid" && t.Size == 16:
 		s.kind = kindText
 	case t.kind == "fixed" && t.logical == "duration":
 		s.kind = kindNone
@@ -403,8 +175,11 @@ func (s *avroSchema) defaultTopLevelColumns() (columns []tidemill.ColumnSpec) {
 			k = listKindOf(avroKinds[t.elem.kind])
 		}
 		if name := (&dataType{kind: k}).columnType(); name != "" {
-			columns = append(columns, tidemill.ColumnSpec{Name: f.name, Type: name})
+			columns = append(columns, tidemill.ColumnSpec{Name: f.Name, Type: name})
 		}
 	}
 	return columns
 }
+
+// boundedScale returns the scale of a decimal, or one that decimalText refuses if it is far too large.
+func boundedScale(n int64) int { return int(max(-maxDecimal-1, min(n, maxDecimal+1))) }

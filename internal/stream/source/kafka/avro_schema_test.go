@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/tidemill/tidemill"
@@ -74,7 +75,7 @@ func TestAvro(t *testing.T) {
 		{"", "needs a schema"}, {"{", "not JSON"}, {`"long"`, "not a record"}, {`["null"]`, "not a record"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": "r"}]}`, "contains itself"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": "nope"}]}`, `unknown type "nope"`},
-		{`{"type": "record", "name": "r", "fields": [{"type": "int"}]}`, "missing or duplicate name"},
+		{`{"type": "record", "name": "r", "fields": [{"type": "int"}]}`, "it is missing"},
 		{`{"type": "record", "name": "r", "fields": [{"name": "x", "type": ` + strings.Repeat(`{"type": "array", "items": `, 99) + `"int"` + strings.Repeat("}", 99) + `}]}`, "nests too deeply"},
 	} {
 		if _, err := parseAvro(tc.schema, false); err == nil || !strings.Contains(err.Error(), tc.want) {
@@ -201,4 +202,74 @@ func FuzzHole(f *testing.F) {
 			t.Fatalf("a hole [%d,%d) from %d", from, to, offset)
 		}
 	})
+}
+
+// BenchmarkAvro decodes a record of 30 nullable fields into all of its columns, and into a few.
+func BenchmarkAvro(b *testing.B) {
+	var fields, columns []string
+	var full, sparse []byte
+	for i := range 30 {
+		name := fmt.Sprint("c", i)
+		fields = append(fields, `"`+name+`"`, `["null", "`+[]string{"long", "double", "string"}[i%3]+`"]`)
+		columns = append(columns, name+":"+[]string{"int64", "float64", "text"}[i%3])
+		value := slices.Concat(long(1), [][]byte{long(int64(1000 * i)), make([]byte, 8), sized("value " + name)}[i%3])
+		if full = append(full, value...); i%4 == 0 {
+			value = long(0)
+		}
+		sparse = append(sparse, value...)
+	}
+	records := []*kgo.Record{{Value: full}, {Value: sparse}}
+	for _, n := range []int{30, 3} {
+		b.Run(fmt.Sprint(n, " columns"), func(b *testing.B) {
+			f, err := formatOf(tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: avroRecord("r", fields...), Schema: columnList(strings.Join(columns[:n], " "))})
+			if err != nil {
+				b.Fatal(err)
+			}
+			d := newAvroOrProtoDecoder(f, memory.DefaultAllocator)
+			defer d.Release()
+			for i := 0; b.Loop(); i++ {
+				if err := d.Parse(records[i%2]); err != nil {
+					b.Fatal(err)
+				}
+				if d.Append(); i%1000 == 0 {
+					d.Take().Release()
+				}
+			}
+		})
+	}
+}
+
+// Registries accept schemas that break the specification. A flaw in one field must not cost the records, nor another field's default.
+func TestFlawedAvroSchemasAreRead(t *testing.T) {
+	schema := avroRecord("shop-1.r",
+		`"a"`, `"long", "default": null`, `"b"`, `["null", "int"], "default": "null"`,
+		`"c-d"`, `{"type": "bytes", "logicalType": "decimal", "scale": 1}`, `"e"`, `"string", "default": "none"`,
+		`"f"`, avroRecord("inner", `"x"`, `"int", "default": 7`, `"y"`, `"bytes"`)+`, "default": {"y": "\u00ff"}`)
+	record := slices.Concat(long(3), long(1), long(4), sized("\x7b"), sized("t"), long(1), sized(""))
+	expect(t, tidemill.KafkaSpec{Format: tidemill.KafkaAvro, Avro: schema, Schema: columnList("a:int64 b:int64 c-d:float64 e:text")}, record, "3|4|12.3|t")
+
+	s, err := parseAvro(schema, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := s.selfContainedJSON()
+	if err != nil || strings.Contains(text, "tidemill.") {
+		t.Fatalf("stored as %s: %v", text, err)
+	}
+	if s, err = parseAvro(text, true); err != nil {
+		t.Fatal(err)
+	}
+	fields := s.describe().fields
+	for i, want := range []bool{false, false, false, true, true} {
+		if (fields[i].fill != nil) != want {
+			t.Fatalf("field %s has a default: %v", fields[i].name, !want)
+		}
+	}
+	var members fieldSlotBinding
+	members.bindSlot([]int{0}, 0)
+	members.bindSlot([]int{1}, 1)
+	values := make([]fieldValue, 2)
+	if err := fields[4].fill(&members, values); err != nil || values[0].i != 7 || string(values[1].b) != "\xff" {
+		t.Errorf("the default of a record is %d and %q: %v", values[0].i, values[1].b, err)
+	}
 }

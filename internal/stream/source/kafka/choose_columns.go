@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -204,16 +203,16 @@ func (c *specCompleter) storeAvroDefaults() {
 			hasDefault, s = hasDefault || s.fields[path[k]].fill != nil, s.fields[path[k]].shape
 		}
 	}
-	text, err := json.Marshal(newest.root.selfContainedSchemaJSON(map[*avroType]bool{}))
+	text, err := newest.selfContainedJSON()
 	if !hasDefault || err != nil {
 		return
 	}
-	own, err := parseAvro(string(text), true)
+	own, err := parseAvro(text, true)
 	if err != nil {
 		c.addNote("the defaults of the records' schema are not applied to older records: %v", err)
 		return
 	}
-	c.k.Avro, c.f.own, c.f.ownType = string(text), own, own
+	c.k.Avro, c.f.own, c.f.ownType = text, own, own
 }
 
 // refineColumnTypes decides by their sampled values the types of the columns that a schema leaves open. A string field with

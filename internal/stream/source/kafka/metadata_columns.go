@@ -45,7 +45,7 @@ const keySchemaHeader = "__key_schema_id"
 func (f *recordFormat) keyFormat() *recordFormat {
 	g := f.registry
 	return &recordFormat{prefixed: true, current: true, registry: &schemaRegistry{
-		url: g.url, user: g.user, passwordFile: g.passwordFile, format: g.format, http: g.http, maxWait: g.maxWait,
+		client: g.client, url: g.url, format: g.format, http: g.http, maxWait: g.maxWait,
 		current: true, keys: true, known: map[topicSchemaKey]schemaLookupResult{},
 	}}
 }

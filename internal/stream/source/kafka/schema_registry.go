@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/system/retry"
@@ -39,13 +39,12 @@ import (
 // schemaRegistry fetches the schemas that records refer to. A schema never changes, so each is fetched only once. A schema
 // that was not found is requested again later, because registry replicas can lag.
 type schemaRegistry struct {
-	url          string
-	user         string
-	passwordFile string // path of the password file
-	format       string // format of the records, such as tidemill.KafkaAvro
-	http         *http.Client
-	current      bool // false with KafkaSpec.PlainRecords
-	keys         bool // whether the schemas are those of keys, which may have any format
+	client  *sr.Client
+	url     string
+	format  string // format of the records, such as tidemill.KafkaAvro
+	http    *http.Client
+	current bool // false with KafkaSpec.PlainRecords
+	keys    bool // whether the schemas are those of keys, which may have any format
 
 	maxWait time.Duration // how long to wait for a schema that the registry does not have yet
 
@@ -94,17 +93,42 @@ func newRegistry(spec *tidemill.KafkaSpec, address string) (*schemaRegistry, err
 		}
 		t.TLSClientConfig.ServerName = "" // the spec's server name applies only to the brokers
 	}
-	g := &schemaRegistry{
-		url: strings.TrimRight(u.String(), "/"), user: spec.RegistryUser, passwordFile: spec.RegistryPasswordFile, format: spec.Format,
-		http: &http.Client{Transport: t, Timeout: 10 * time.Second}, known: map[topicSchemaKey]schemaLookupResult{}, maxWait: registryLag,
-		current: !spec.PlainRecords,
-	}
-	if g.passwordFile != "" {
-		if _, err := readFile("registry_password_file", g.passwordFile); err != nil {
+	if spec.RegistryPasswordFile != "" {
+		if _, err := readFile("registry_password_file", spec.RegistryPasswordFile); err != nil {
 			return nil, err
 		}
 	}
-	return g, nil
+	g := &schemaRegistry{
+		url: strings.TrimRight(u.String(), "/"), format: spec.Format, current: !spec.PlainRecords, maxWait: registryLag,
+		http: &http.Client{Transport: boundedResponses{t}, Timeout: 10 * time.Second}, known: map[topicSchemaKey]schemaLookupResult{},
+	}
+	g.client, err = sr.NewClient(sr.URLs(g.url), sr.HTTPClient(g.http), sr.PreReq(signIn(spec.RegistryUser, spec.RegistryPasswordFile)))
+	return g, err
+}
+
+// signIn returns a function that adds the user's credentials to a request. It reads the password each time, because that may change.
+func signIn(user, passwordFile string) func(*http.Request) error {
+	return func(req *http.Request) (err error) {
+		var password []byte
+		if user != "" && passwordFile != "" {
+			password, err = readFile("registry_password_file", passwordFile)
+		}
+		if user != "" {
+			req.SetBasicAuth(user, strings.TrimRight(string(password), "\r\n"))
+		}
+		return err
+	}
+}
+
+// boundedResponses cuts a response off at a size that no schema has.
+type boundedResponses struct{ *http.Transport }
+
+func (t boundedResponses) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.Transport.RoundTrip(req)
+	if err == nil {
+		resp.Body = http.MaxBytesReader(nil, resp.Body, 4*maxAvroBytes)
+	}
+	return resp, err
 }
 
 func (g *schemaRegistry) close() { g.http.CloseIdleConnections() }
@@ -194,16 +218,16 @@ func (g *schemaRegistry) fetchSchemas(ctx context.Context, records []*kgo.Record
 // lookUp requests a schema once. It names the topic's subject, by which a registry finds the context of the id. If the
 // schema is registered under another subject, it asks again without one.
 func (g *schemaRegistry) lookUp(ctx context.Context, key topicSchemaKey) (w schemaLookupResult, err error) {
-	var text registeredSchema
+	var text *sr.SubjectSchema
 	err = tidemill.ErrNotFound
 	if g.current && strings.HasPrefix(string(key.name), "/schemas/ids/") {
-		text, err = g.getSchemaAtPath(ctx, string(key.name)+"?subject="+url.QueryEscape(g.subjectForTopic(key.topic)))
+		text, err = g.schemaByID(sr.WithParams(ctx, sr.Subject(g.subjectForTopic(key.topic))), key.name)
 	}
 	if errors.Is(err, tidemill.ErrNotFound) {
-		text, err = g.getSchemaAtPath(ctx, string(key.name))
+		text, err = g.schemaByID(ctx, key.name)
 	}
 	if err == nil {
-		w.format = text.format()
+		w.format = formatOfSchema(text)
 		if w.schema, err = g.parse(ctx, text); err != nil {
 			w.why = fmt.Errorf("%s: %w", key.name, err)
 		}
@@ -251,75 +275,51 @@ func (g *schemaRegistry) formatOf(topic string, name schemaURLPath) string {
 
 // latestSchema returns the newest schema of a topic's subject.
 func (g *schemaRegistry) latestSchema(ctx context.Context, topic string) (writerSchema, error) {
-	r, err := g.getSchemaAtPath(ctx, "/subjects/"+url.PathEscape(g.subjectForTopic(topic))+"/versions/latest")
+	r, err := g.schemaByVersion(ctx, g.subjectForTopic(topic), -1)
 	if err != nil {
 		return nil, err
 	}
 	return g.parse(ctx, r)
 }
 
-// registeredSchema is a schema in the form that the registry's API returns.
-type registeredSchema struct {
-	Subject    string `json:"subject"` // begins with :.CONTEXT: outside the default context; older registries omit it
-	Schema     string `json:"schema"`
-	Type       string `json:"schemaType"` // schema type; "" means Avro
-	References []struct {
-		Name    string `json:"name"`
-		Subject string `json:"subject"`
-		Version int    `json:"version"`
-	} `json:"references"`
+// formatOfSchema returns the value of KafkaSpec.Format for records of a schema.
+func formatOfSchema(r *sr.SubjectSchema) string { return strings.ToLower(r.Type.String()) }
+
+// schemaByID requests the schema that records name. Its subject begins with :.CONTEXT: outside the default context; older registries omit
+// it.
+func (g *schemaRegistry) schemaByID(ctx context.Context, name schemaURLPath) (*sr.SubjectSchema, error) {
+	r := new(sr.SubjectSchema)
+	err := g.client.Do(ctx, http.MethodGet, string(name), nil, r)
+	return r, g.classify(err, r, string(name))
 }
 
-// format returns the value of KafkaSpec.Format for records of this schema.
-func (r *registeredSchema) format() string {
-	return cmp.Or(strings.ToLower(r.Type), tidemill.KafkaAvro)
+// schemaByVersion requests a version of a subject, or its newest one for -1.
+func (g *schemaRegistry) schemaByVersion(ctx context.Context, subject string, version int) (*sr.SubjectSchema, error) {
+	r, err := g.client.SchemaByVersion(ctx, subject, version)
+	return &r, g.classify(err, &r, "subject "+subject)
 }
 
-func (g *schemaRegistry) getSchemaAtPath(ctx context.Context, path string) (out registeredSchema, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, g.url+path, nil)
-	if err != nil {
-		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrInvalid, err)
+// classify gives the result of a request its kind of error.
+func (g *schemaRegistry) classify(err error, r *sr.SubjectSchema, what string) error {
+	if refusal, ok := errors.AsType[*sr.ResponseError](err); ok {
+		kinds := map[int]error{http.StatusNotFound: tidemill.ErrNotFound, http.StatusUnauthorized: tidemill.ErrDenied, http.StatusForbidden: tidemill.ErrDenied}
+		code := refusal.StatusCode
+		return fmt.Errorf("the schema registry returned %d %s for %s: %w", code, http.StatusText(code), what, cmp.Or(kinds[code], tidemill.ErrUnavailable))
 	}
-	req.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json")
-	if g.user != "" {
-		password := ""
-		if g.passwordFile != "" {
-			b, err := readFile("registry_password_file", g.passwordFile)
-			if err != nil {
-				return out, err
-			}
-			password = strings.TrimRight(string(b), "\r\n")
-		}
-		req.SetBasicAuth(g.user, password)
+	isOther := errors.As(err, new(*json.SyntaxError)) || errors.As(err, new(*json.UnmarshalTypeError)) || errors.As(err, new(*http.MaxBytesError))
+	switch {
+	case isOther || err == nil && r.Schema.Schema == "":
+		return fmt.Errorf("the response from %s for %s is not from a schema registry: %w", g.url, what, tidemill.ErrInvalid)
+	case err == nil || errors.Is(err, tidemill.ErrInvalid):
+		return err
 	}
-	resp, err := g.http.Do(req)
-	if err != nil {
-		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrUnavailable, err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 4*maxAvroBytes))
-	if err != nil {
-		return out, fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrUnavailable, err)
-	}
-	kind := tidemill.ErrUnavailable
-	switch resp.StatusCode {
-	case http.StatusOK:
-		if err := json.Unmarshal(body, &out); err != nil || out.Schema == "" {
-			return out, fmt.Errorf("the response from %s%s is not from a schema registry: %w", g.url, path, tidemill.ErrInvalid)
-		}
-		return out, nil
-	case http.StatusNotFound:
-		kind = tidemill.ErrNotFound
-	case http.StatusUnauthorized, http.StatusForbidden:
-		kind = tidemill.ErrDenied
-	}
-	return out, fmt.Errorf("the schema registry returned %s for %s: %w", resp.Status, path, kind)
+	return fmt.Errorf("query the schema registry: %w: %w", tidemill.ErrUnavailable, err)
 }
 
 // parse parses a schema together with the schemas that it references. If the schema is invalid, its records become bad
 // records.
-func (g *schemaRegistry) parse(ctx context.Context, r registeredSchema) (writerSchema, error) {
-	format := r.format()
+func (g *schemaRegistry) parse(ctx context.Context, r *sr.SubjectSchema) (writerSchema, error) {
+	format := formatOfSchema(r)
 	if format != g.format && (!g.keys || format == tidemill.KafkaJSON) {
 		return nil, fmt.Errorf("it is a schema for %s, and stream.kafka.format is %s", format, g.format)
 	}
@@ -328,19 +328,19 @@ func (g *schemaRegistry) parse(ctx context.Context, r registeredSchema) (writerS
 		if err := g.visitReferences(ctx, r, func(name, text string) error { imports[name] = text; return nil }, map[string]bool{}, 0); err != nil {
 			return nil, err
 		}
-		return compileProto(ctx, r.Schema, imports, g.current)
+		return compileProto(ctx, r.Schema.Schema, imports, g.current)
 	}
 	p := newAvroParser(g.current)
 	p.keys = g.keys
 	if err := g.visitReferences(ctx, r, func(_, text string) error { return p.addReferencedSchema(text) }, map[string]bool{}, 0); err != nil {
 		return nil, err
 	}
-	return p.record(r.Schema)
+	return p.record(r.Schema.Schema)
 }
 
 // visitReferences calls add once for each schema that r references, dependencies first. A schema may be reachable by
 // several paths, and may have been soft-deleted in the registry.
-func (g *schemaRegistry) visitReferences(ctx context.Context, r registeredSchema, add func(name, text string) error, seen map[string]bool, depth int) error {
+func (g *schemaRegistry) visitReferences(ctx context.Context, r *sr.SubjectSchema, add func(name, text string) error, seen map[string]bool, depth int) error {
 	if depth > maxAvroDepth {
 		return errors.New("its references nest too deeply")
 	}
@@ -348,19 +348,19 @@ func (g *schemaRegistry) visitReferences(ctx context.Context, r registeredSchema
 		if parts := strings.SplitAfterN(r.Subject, ":", 3); g.current && len(parts) == 3 && parts[0] == ":" && !strings.HasPrefix(ref.Subject, ":") {
 			ref.Subject = parts[0] + parts[1] + ref.Subject // a reference is in the context of the schema that has it
 		}
-		path := fmt.Sprintf("/subjects/%s/versions/%d?deleted=true", url.PathEscape(ref.Subject), ref.Version)
-		if seen[path] || ref.Name != "" && seen[ref.Name] {
+		version := fmt.Sprintf("version %d of %s", ref.Version, ref.Subject)
+		if seen[version] || ref.Name != "" && seen[ref.Name] {
 			continue
 		}
-		seen[path], seen[ref.Name] = true, true
-		other, err := g.getSchemaAtPath(ctx, path)
+		seen[version], seen[ref.Name] = true, true
+		other, err := g.schemaByVersion(sr.WithParams(ctx, sr.ShowDeleted), ref.Subject, ref.Version)
 		if err != nil {
 			return err
 		}
 		if err := g.visitReferences(ctx, other, add, seen, depth+1); err != nil {
 			return err
 		}
-		if err := add(ref.Name, other.Schema); err != nil {
+		if err := add(ref.Name, other.Schema.Schema); err != nil {
 			return fmt.Errorf("subject %s: %w", ref.Subject, err)
 		}
 	}
