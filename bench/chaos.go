@@ -23,6 +23,16 @@ import (
 	"github.com/tidemill/tidemill/jobs"
 )
 
+// # Method
+//
+// The test starts a cluster on one machine, and injects faults on a schedule derived from --seed. It kills and pauses processes, cuts and
+// slows the network, removes machines with their disks, and fills the stream's disk. Meanwhile rows arrive, also as single events over HTTP
+// and from a growing file whose loads are killed, and clients request predictions.
+//
+// One job trains a model whose parameters count how often each row was applied. At the end the test compares every snapshot, row by row,
+// with the acknowledged rows. It fails if a row was lost or counted twice, a cut moved backwards, an unpublished version answered, no
+// replica answered, a process exited by itself, or the job stalled.
+
 // ChaosConfig configures Chaos. Binary and Dir are required.
 type ChaosConfig struct {
 	Binary string        // path of the tidemill program

@@ -12,6 +12,18 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
+// # Method
+//
+// Measuring each publishing interval in real time would take hours. bench freshness therefore compresses the stream: a fixed number of rows
+// stands for one second (--stream-rate).
+//
+// One job trains on the stream and keeps a snapshot once per shortest interval. Each row after the first fifth is scored by the snapshot
+// that would have served it, given the interval, the label delay and the measured publishing delay. All intervals share the same training,
+// so only freshness differs.
+//
+// The training process is really killed several times, and its recovery time is measured. The results apply that delay once per minute of
+// stream time.
+
 // FreshnessConfig configures Freshness. Dir is required.
 type FreshnessConfig struct {
 	Dir    string

@@ -22,6 +22,11 @@ import (
 	"github.com/tidemill/tidemill/internal/dev/attacklog"
 )
 
+// # The folder of labelled logs
+//
+// The folder needs sets.json, such as {"auth": {"by": "address", "nums": []}}, and auth.csv.gz with the inputs, ts, case and label (1, 0,
+// or −1 to skip the row). A column series makes one job for each value.
+
 // These constants name the methods that rank rows by how anomalous they are. [CountPerKey] is a fourth method. The names are the keys of
 // [LabelledLogResult.AveragePrecision].
 const (
@@ -59,7 +64,7 @@ func HasLabelledLogs(folder string) bool {
 }
 
 // LabelledLogs compares learn --anomalies with two simple detectors on the data sets in the folder cfg.Data.
-// docs/PERFORMANCE.md describes their format. The other fields of cfg that it uses are Binary, Dir, Sets and Say.
+// The note above describes their format. The other fields of cfg that it uses are Binary, Dir, Sets and Say.
 func LabelledLogs(ctx context.Context, cfg QualityConfig) (results []LabelledLogResult, err error) {
 	var sets map[string]labelledLogConfig
 	list := filepath.Join(cfg.Data, "sets.json")

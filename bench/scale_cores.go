@@ -2,7 +2,7 @@ package bench
 
 import "fmt"
 
-// This file projects the rate of a job on one machine with many cores, by Amdahl's law. bench/README.md#projections
+// This file projects the rate of a job on one machine with many cores, by Amdahl's law. scale_projection.go
 // explains the method.
 
 // projectedCores lists the core counts of the machines for which rates are projected, in ascending order. A projected job trains one

@@ -15,8 +15,39 @@ import (
 	"github.com/tidemill/tidemill/bench/workload"
 )
 
+// # The projection
+//
+// bench scale runs every node as a process, with one thread except for the stream, and reads its CPU time and bytes. The trainer and the
+// stream have priority, so that rows arrive in time. The topic is partitioned by a key. With R rows per round, 10 Gbit/s and round trips of
+// 0.5 ms, the time per row is:
+//
+// text round = busiest node's CPU time (or mean worker's + busiest server's)       + bytes in and out at the busiest of them / bandwidth
+// + pulls per round * round-trip time / R      (0 on one node) time  = the largest of: round,         the trainer's or the stream's CPU
+// time / --trainer-cores,         their bytes out / bandwidth
+//
+// The largest term is named as the bound. For processes that share this machine, the time is at least the sum of their CPU times divided by
+// its cores, and there is no network.
+//
+// One machine of N cores runs all roles and N lanes. Its time per row follows from a pass on one node, by Amdahl's law:
+//
+// text serial = the node's CPU time * the share of the pass for which the server holds          the job's lock and has no parallel tasks
+// (tidemill_ps_serial_seconds_total) time   = the larger of: serial + (CPU time of all processes - serial) / N,          the trainer's or
+// the stream's CPU time / --trainer-cores
+//
+// Waking threads, uneven lanes and memory bandwidth are left out, and lower the rate. Sending rows between processes is counted, although
+// one process does not need it.
+//
+// The jobs have their full rounds from the start, and no gate. Workers and servers count after the first quarter of the rows and before the
+// only snapshot, less what they spend when idle. The trainer and the stream work far ahead, so they count over the whole job. Runs with
+// equal lanes must end with equal digests, which --json prints. --binary measures another program.
+//
+// Limits. The formula leaves out slow workers, snapshots and TLS, which lower the rate, and the overlap of sending with computing, which
+// raises it. Processes that share cores evict each other's caches, so the CPU times of large clusters are too high. Workers receive and
+// prepare up to 16 rounds ahead, so a job of few rounds seems too fast. A default job grows its rounds slowly, and has a lower loss than
+// these.
+
 // This file projects the rate of a job on many machines from the CPU time and the bytes of each of its processes on this
-// one. bench/README.md#projections explains the method.
+// one.
 
 const (
 	// The projected network has links of 10 Gbit/s and round trips of 0.5 ms.

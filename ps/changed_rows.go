@@ -6,6 +6,17 @@ import (
 	"slices"
 )
 
+// # Incremental snapshots
+//
+//   - Rows are copied on write (ps/copy_on_write_table.go).
+//   - A dirty bit marks each changed row (ps/changed_rows.go). The marked rows go into a new Arrow file, and the manifest also lists the
+//     older files. A restore merges these layers.
+//   - Each request names the last committed snapshot, so a failed attempt or a lost message does no harm.
+//   - The digest is updated incrementally. A restore checks each shard's digest against the manifest, so a bug in the marking stops the job
+//     before it trains on wrong state.
+//   - Compaction (compaction_rule.go) rewrites a shard when its changes approach its live size. A restore reads at most twice the live
+//     data.
+
 // rowSet is a set of row numbers, typically the rows of a table that were inserted or changed since some point in time.
 // The zero value is the empty set. It grows with the table and uses one bit per row.
 //

@@ -17,12 +17,33 @@ import (
 	"github.com/tidemill/tidemill/trainer/core"
 )
 
-// leadershipTerm is one period of leadership. Its state belongs to the goroutine of lead.
+// # Read, confirm, write
 //
-// A job is taken over in three steps: read its record, confirm the lease with the store, and write the record by
-// compare-and-set at the revision that was read. Any write of a later leader comes after the confirmation, and so makes
-// this leader's write fail. A former leader therefore never overwrites its successor's record, whatever its clock shows
-// (docs/design/leases.md#read-confirm-write).
+// Compare-and-set alone does not protect a job's record. A deposed leader whose clock went back still trusts its lease. It can read the
+// record that its successor wrote, and replace it at the correct revision. It then notices the lost lease and stops, while the successor
+// believes that the record is its own. No process trains the job. internal/dev/sim/testdata/predecessor.txt reproduces this in the
+// simulator.
+//
+// A leader therefore takes over a job in three steps:
+//
+//  1. Read the record.
+//  2. Confirm the leader lease by a renewal that starts after the read (Session.Confirm).
+//  3. Write by compare-and-set at the revision that was read.
+//
+// Any later leader acquires the lease after step 2, so its writes come after step 1 and make step 3 fail. Each further write builds on the
+// revision of the one before, so one confirmation is enough.
+//
+// The opposite race is harmless. A predecessor's write or fence record that is still in flight can make the successor's first write fail. A
+// leader that still holds the lease then takes over again from the newest record. A leader also watches the record, and ends its run of the
+// job as soon as it sees a newer record by another writer.
+//
+// Rejected:
+//
+//   - Storing the lease's epoch in the record and refusing lower ones. After the lease store is lost, epochs restart from the time of day.
+//     If that clock went back, no trainer could lead.
+//   - Checking Valid before each write. This relies on a clock.
+
+// leadershipTerm is one period of leadership. Its state belongs to the goroutine of lead.
 type leadershipTerm struct {
 	t      *Trainer
 	ctx    context.Context

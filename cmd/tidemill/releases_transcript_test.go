@@ -15,8 +15,20 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # The syntax of transcripts
+//
+//   - $ COMMAND: a command that must succeed. The files that it names lie in the folder or in the archive
+//   - ! COMMAND: a command that must be refused as invalid
+//   - ? COMMAND: a command that must print the JSON objects on the next lines. It may print further members
+//   - ~ COMMAND: the same after new training. It may print further objects, and a loss may be lower, or up to 3 % higher
+//   - kafka TOPIC FILE: appends records to a topic of the fake broker
+//   - start, restart: starts the node, or stops it and starts it again
+//   - # TEXT: a comment
+//
+// Commands get --data-dir and --json. Predictions are compared to five digits, because processors round differently.
+
 // A transcriptReplayer repeats the commands of a release's transcripts with this program, and compares the answers.
-// testdata/releases/README.md has the syntax.
+// The note above has the syntax.
 type transcriptReplayer struct {
 	t        *testing.T
 	commit   string

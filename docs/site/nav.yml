@@ -60,6 +60,7 @@
     - docs/cluster/engines.md
     - docs/cluster/access.md
     - docs/cluster/monitoring.md
+    - docs/cluster/metrics.md
     - docs/cluster/failures.md
     - docs/cluster/backup.md
     - docs/cluster/upgrading.md
@@ -76,7 +77,6 @@
     - CONTRIBUTING.md
     - docs/ARCHITECTURE.md
     - docs/PROTOCOL.md
-    - internal/dev/sim/README.md
     - Design:
         - docs/design/README.md
         - docs/design/leases.md
@@ -84,7 +84,6 @@
         - docs/design/snapshots.md
         - docs/design/stream.md
         - docs/design/windows.md
-        - docs/design/auto.md
         - docs/design/gate.md
         - docs/design/dependencies.md
     - Formats:

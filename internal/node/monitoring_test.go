@@ -19,8 +19,8 @@ import (
 	"github.com/tidemill/tidemill/serving"
 )
 
-// metricNames is a prometheus.Registerer that collects the names of metrics, whether or not they have a value yet.
-type metricNames map[string]bool
+// metricNames is a prometheus.Registerer that collects the descriptions of metrics by name, whether or not they have a value yet.
+type metricNames map[string]*prometheus.Desc
 
 var descName = regexp.MustCompile(`fqName: "([a-z0-9_]+)"`)
 
@@ -28,7 +28,7 @@ func (n metricNames) Register(c prometheus.Collector) error {
 	all := make(chan *prometheus.Desc)
 	go func() { defer close(all); c.Describe(all) }()
 	for d := range all {
-		n[descName.FindStringSubmatch(d.String())[1]] = true
+		n[descName.FindStringSubmatch(d.String())[1]] = d
 	}
 	return nil
 }
@@ -41,15 +41,23 @@ func (n metricNames) MustRegister(cs ...prometheus.Collector) {
 
 func (metricNames) Unregister(prometheus.Collector) bool { return false }
 
-// The dashboard and the alert rules refer only to metrics that exist.
-func TestMonitoringNamesRealMetrics(t *testing.T) {
-	real := metricNames{}
-	newMetrics(real, &Node{})
+// allMetrics returns the metrics that a node with all roles can have.
+func allMetrics(t *testing.T) metricNames {
+	t.Helper()
+	all := metricNames{}
+	newMetrics(all, &Node{})
+	all.MustRegister(openRequestLogLosses(t.TempDir(), nil).counter)
 	store := memblob.OpenBucket(nil)
 	defer store.Close()
-	if _, err := serving.New(serving.Config{Store: store, Metrics: real}); err != nil {
+	if _, err := serving.New(serving.Config{Store: store, Metrics: all}); err != nil {
 		t.Fatal(err)
 	}
+	return all
+}
+
+// The dashboard and the alert rules refer only to metrics that exist.
+func TestMonitoringNamesRealMetrics(t *testing.T) {
+	real := allMetrics(t)
 	asked := regexp.MustCompile(`\b(tidemill|go|process)_[a-z_]+`)
 	for _, file := range []string{"dashboard.json", "alerts.yaml"} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "deploy", "monitoring", file))
@@ -68,7 +76,7 @@ func TestMonitoringNamesRealMetrics(t *testing.T) {
 			for _, part := range []string{"_bucket", "_sum", "_count"} {
 				base = strings.TrimSuffix(base, part)
 			}
-			if !real[name] && !real[base] {
+			if real[name] == nil && real[base] == nil {
 				t.Errorf("%s asks for %s, and no node has that", file, name)
 			}
 		}

@@ -22,6 +22,8 @@ import (
 	"github.com/tidemill/tidemill/worker/pipe"
 )
 
+//go:generate go test -run TestMetricsPageIsCurrent -update-metrics
+
 // metrics holds the metrics of all roles except serving, which has its own. Label cardinality is bounded by the numbers
 // of jobs and partitions, which the operator controls.
 type metrics struct {

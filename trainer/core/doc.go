@@ -16,3 +16,12 @@
 //	placement.go        placement of shards and partitions; choose_shard_moves.go moves shards off busy servers
 //	bad_row_budget.go   the limit on bad rows
 package core
+
+// # Quiet points
+//
+// A planned change should cost milliseconds and no rewind, whatever the size of the job. The trainer stops granting and waits until every
+// server has applied all granted batches. At this quiet point all ledgers are equal, no push is in flight, and no round can be torn. One
+// write of the assignment then makes the change, within the same generation: a partition moves or joins, or a shard changes its owner.
+//
+// Training stops only from the last acknowledgement to the first new grant. A cut and a planned change never run together, because they
+// would wait for each other.

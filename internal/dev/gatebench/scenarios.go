@@ -9,7 +9,7 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// scenarios returns the cases of RunScenarios. docs/design/gate.md names the rule that each one needs.
+// scenarios returns the cases of RunScenarios. rules/rules.go names the rule that each one needs.
 func scenarios() ([]scenario, error) {
 	power, err := readExampleCSV("power/elec2.csv.gz")
 	if err != nil {

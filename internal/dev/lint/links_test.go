@@ -179,9 +179,9 @@ func TestCitedPagesExist(t *testing.T) {
 func TestBadCitations(t *testing.T) {
 	for comment, want := range map[string]int{
 		"// See docs/design/leases.md.":                      0,
-		"# Why (docs/design/leases.md#read-confirm-write).":  0,
-		"// See docs/design/leases.md#read-confirm.":         1,
-		"// See docs/design/hedges.md#read-confirm-write.":   1,
+		"# Why (docs/design/leases.md#create-only-chains).":  0,
+		"// See docs/design/leases.md#create-only.":          1,
+		"// See docs/design/hedges.md#create-only-chains.":   1,
 		"// A decision by its number alone: docs/design/39.": 1,
 	} {
 		if got := badCitations(t, []byte(comment)); len(got) != want {

@@ -31,4 +31,39 @@
 // include crashes, pauses, cut links, lost, duplicated and reordered messages, disk faults, clock jumps, membership
 // changes and client requests. The invariant checks use only externally visible behaviour: the data that is stored,
 // applied, acknowledged and served.
+//
+// Every fault ends by itself, so any subset of a schedule is valid and a failing one can be shrunk. A few operations are scripted
+// combinations of faults that chance would rarely produce. testdata keeps instructive schedules with their transcripts (-rewrite updates
+// them).
+//
+// Invariants are checked from outside, and never trust what a core says. Among them:
+//
+//   - Every row below a cut is counted in each snapshot and version. At staleness 0, a serial replay of the granted rounds gives the same
+//     values.
+//   - With lanes, the recorded order leads from one cut to the next, no push exceeds train.batch, and a backlog gives the values of one
+//     partition that is sorted by time. The pages that the lanes share equal those of a pass row by row.
+//   - Each epoch has one owner, and no write of a fenced process is accepted.
+//   - No blob of a retained snapshot or savepoint is removed. Records are never replaced, and cuts only grow.
+//   - Replicas serve only champions that have a recorded decision, and no file of the champion or its anchor is removed.
+//   - After any crash, the gate remembers its scored rows, its final decisions and an operator's choice. What it takes for the champion is
+//     what the last champion record names.
+//   - Acknowledged rows and promotions survive, and the job ends.
+//
+// To show that the simulator finds bugs, go run ./internal/dev/sim/mutants builds broken variants of the product with go build -overlay.
+// Each must fail an assertion within 100 schedules, and a panic or a timeout does not count; CI runs four (-quick). For bugs outside the
+// cores, internal/dev/sim/roles runs complete roles in a testing/synctest bubble over a lossy transport. There the schedule is
+// reproducible, but the interleaving of goroutines is not.
+//
+//	go test ./internal/dev/sim ./internal/dev/sim/roles                      # 6 schedules per staleness (20 in make full), 3 with complete roles
+//	go test ./internal/dev/sim -run Random -schedules 1000 -timeout 1h   # 1,000 per staleness
+//	go test ./internal/dev/sim/roles -schedules 100                      # more with complete roles
+//	go run ./internal/dev/sim/schedules -n 3000                          # 3,000, cycling through the staleness values
+//	go test ./internal/dev/sim -run Random -v -seed 7 -staleness 2       # one, with its transcript
+//
+// Rejected:
+//
+//   - Real Arrow files in the simulator. They are ten times slower, and other tests cover them.
+//   - Fault injection into real processes only. tidemill bench chaos does this and finds what no model can, but its runs cannot be
+//     replayed.
+//   - Random mutation of operators. Most mutants break no promise of the protocol.
 package sim

@@ -10,6 +10,22 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # The forms between processes
+//
+// Form 2 answers a pull. It is form 1 without the frozen parts that the reader has, each of which is only the status 2. Its header ends
+// with 8 bytes that identify those parts. That number, State.Frozen, is the sum modulo 2⁶⁴, over every frozen part i (counted from 1,
+// quantiles first), of mix(h + i·φ), where h is xxh3 of the edges, or the id that the vocabulary gives to unknown values. It is 0 while
+// nothing is frozen. φ is 0x9e3779b97f4a7c15; mix is SplitMix64's finaliser.
+//
+// Form 3 is the delta of one batch, in the tag of a push. An empty one adds nothing. Two sets of moments are merged as follows, in version
+// 2 with weights in place of n:
+//
+//	d = mean_b − mean_a;  n = n_a + n_b;  mean = mean_a + d·n_b/n;  m2 = m2_a + m2_b + d²·n_a·n_b/n
+//
+// The part of a delta for quantiles has no status: uvarint count (at most learn_rows) and that many f64 values, nulls left out. That for a
+// vocabulary has uvarint rows (at most learn_rows; rows without a value do not count), and for each row uvarint count and that many 8-byte
+// ids.
+
 // The byte layout is described in docs/format/transform-state.md; change both together.
 const (
 	codecMagic = "TMtf"

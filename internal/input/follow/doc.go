@@ -10,3 +10,14 @@
 // event times in the rows, if necessary in the topic of the job's history.
 // [OpenEventTopic] opens the topic that replicas follow instead, and applies the job's pipes to it.
 package follow
+
+// # Why serving follows the log
+//
+// Aggregates must be current. On synthetic payments, the AUC was 0.926 with current aggregates, 0.781 with aggregates 10 to 20 minutes old,
+// and 0.700 with none. A replica therefore loads the pages of the newest snapshot and reads the topic from there. This also works while
+// training is paused or behind.
+//
+// Rejected:
+//
+//   - Asking the parameter servers. It adds a call per request, and gives old values whenever training lags.
+//   - Pages in versions. They take up to 7 kB per example in each of a hundred versions, and are stale on arrival.

@@ -27,5 +27,16 @@
 //	event_time_outliers.go  estimates of event time that wrong times do not move
 //	join.go                 the verdict on each event
 //
-// docs/design/windows.md#delayed-labels and join.go give the reasons for the rules.
+// The note below and join.go give the reasons for the rules.
 package join
+
+// # Delayed labels
+//
+// Training on a row before its label can have arrived would treat it as negative. A pipe therefore joins events and labels into a topic of
+// settled rows, which a job reads like any other.
+//
+// Rejected:
+//
+//   - Joining while the job reads. A replayed batch would see later labels and differ.
+//   - Training positives at once and negatives later. It skews the class frequencies.
+//   - Corrections. A gradient cannot be taken back.

@@ -27,3 +27,15 @@
 //
 // Package tables fills a Table from a topic. docs/design/windows.md gives the reasons for the rules.
 package lookup
+
+// # Arrival bounds what an event sees
+//
+// A pipe may wait a week for labels, or be paused. By times alone, it would then see backdated rows that no request saw. An event therefore
+// gets only rows that were appended before it. Rows that exist at the first submit count as always known, so the order in which history was
+// loaded does not matter.
+//
+// The pipe reads its tables to their ends after each batch of events, and never waits for their event time. An idle table would otherwise
+// stop training.
+//
+// Limits. An event that arrives days late sees a table without times as it is on arrival. If history is produced into a running job, its
+// tables must come first.

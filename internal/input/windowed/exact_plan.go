@@ -11,6 +11,15 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 )
 
+// # Exact windows
+//
+// A model tolerates tiles, because training and serving share them. A rule that flags a payment does not, so a pipe's own windows and dedup
+// keep each row's time and value. Times count in microseconds. Keys and distinct values are told apart by hashes of 64 bits.
+//
+// Rejected:
+//
+//   - Finer tiles. The edge stays wrong for some rows, and memory grows for idle keys too.
+
 // This file compiles the windows with MemorySpec.Exact. They keep each row's value instead of tiles. A row's frame holds the rows that
 // have arrived so far and whose times lie in it. Their columns follow those of the windows on tiles.
 //

@@ -7,6 +7,67 @@ import (
 	"strings"
 )
 
+// # Rules of a manifest
+//
+// All members of format 1 are required, and later ones are omitted if they are empty, 0 or false. Lists may be empty, and unknown members
+// are refused. A tensor is written NODE:OUTPUT. All names are unique. The loss is that of the judged output, without weights and
+// regularisation, and is 0 where the label is not known. The optimizer's rates are for the mean gradient of a batch.
+//
+// An output's kind is probability (of the positive class), value, or classes (probabilities that add up to 1). Its tensor has the shape [N,
+// width], or [N] with width 1.
+//
+// A further output with a loss has a label of the form {type, classes}. An output without a loss has no label, the kind value, and a width
+// of up to 4,096.
+//
+// An objective names the formula of an output's loss, up to a positive factor, unless that is log loss or squared error. Its members loss,
+// huber_delta and quantile are the defaults of the job's architecture. With the loss logistic or softmax, cross_entropy holds
+// {class_weights, gamma, smoothing}, which are as in Keras's focal losses. If no formula fits, the judged output has no objective and the
+// file has own_loss, and a further output has {loss: own} (format 4). A file of format 3 has unknown_loss instead, the loss's name.
+//
+// Names match [A-Za-z_][A-Za-z0-9_]*. The server's own outputs reserve prediction, baseline_prediction, stale, series_state, tail, alert,
+// why, items, probabilities, baseline_items, catalogue_size, own_loss and constant_loss.
+//
+// Inputs have the form {kind, tensor, shape, …}. Each is a Placeholder of the graph, and each placeholder belongs to an input or a
+// parameter. The first dimension is N, the number of examples, which is at least 1 and is written as -1 in shape. All inputs except keys
+// are float32.
+//
+//   - numbers: [-1] or [-1, …]: features: dense features in row-major order, as many as an example has values. Those of a vector are named
+//     NAME[0], NAME[1], … A null is 0, or NaN for the features in takes_nan (format 4). NAME.rest (format 4) is what a float32 loses of the
+//     integer NAME
+//   - rows: [-1, dim]: feature, table, gradient, small_gradient (format 2): the row of the feature's id
+//   - rows: [-1, L, dim]: the same, and padding (format 2): the rows of its first L ids; zeros at empty positions
+//   - present: [-1, L]: feature, padding (format 2): 0 at empty positions, otherwise 1
+//   - label: [-1]: name (format 2): 0 or 1; a number; the index of a class; 0 if the label is not known
+//   - known (format 2): [-1]: name: 1 if the example has the label, otherwise 0
+//   - given (format 4): [-1, width]: name, gradient: the values of an output, for own_loss
+//   - weight: [-1]: | examples' weights
+//   - keys: [-1]: | uint64: each example's key, from which its random numbers are derived (engine.Key)
+//
+// The name of a label, known or given input is that of a further output. An input without it belongs to the judged output. If several
+// outputs have a label, each of them has a known input.
+//
+// The positions after a list's end are empty. An element whose value is the text padding keeps its position, and is empty too. The input of
+// a list can also have keep_last (format 3), pad_front (format 3), strip_punctuation (format 3) and wordpiece (format 4), which are the
+// defaults of its feature's multi_hot. ordered (format 4) is true if the order of its values changes an output.
+//
+// gradient and small_gradient are tensors of the input's shape. The graph contains no lookups in tables: a worker pulls the rows, gathers
+// and feeds them, and sums the gradients of each row in order of example and position. Two inputs may take rows of the same table.
+//
+// An embedding of positions is a weight. So is TABLE/padding_row, which the graph adds at empty positions. The export writes it for a table
+// with stored rows if the model's results depend on row 0 at padded positions. For a frozen table, that row is a constant of the graph.
+//
+// TABLE/unknown_row is the row of values outside a vocabulary, and is also a constant for a frozen table. The graph adds it to the fed
+// rows. The table then holds differences from it, and its init is zero.
+//
+// tensor is like loss, but reads the given inputs in place of the outputs. The first of them is that of the prediction. The gradient of
+// each is that of the sum of the weighted losses. A loss for the whole batch is repeated for each example, and the file then has
+// compares_rows.
+//
+// A target is a feature on whose values no output depends. The target label comes from the column in the job's key label.
+//
+// formula is a hash of the nodes that compute tensor. Two models can be compared if it is equal. The loss is not negative, unless
+// likelihood is true.
+
 // Limits on a manifest. Where the built-in architectures have the same limit, the values agree.
 const (
 	maxTensor = 1 << 28 // maximum number of values in a parameter

@@ -6,6 +6,42 @@ import (
 	"strings"
 )
 
+// # What a graph computes
+//
+// The outputs and loss are computed in inference mode: moving statistics are used, and dropout is off. They do not depend on weight or
+// keys. An example's outputs depend neither on labels nor on other examples. loss does not depend on further labels.
+//
+// Gradients and contributions are computed in training mode. The objective is
+//
+//	Σ over the outputs with a label of  loss_weight · Σᵢ weightᵢ · knownᵢ · lossᵢ / N  +  R
+//
+// with the training losses. A graph without labels has one such term, for its whole loss. Without a known input, knownᵢ is 1. A loss sees
+// only the examples whose label is known. R is the regularisation that does not belong to an example, counted once in each batch.
+//
+// Small batches. small_gradient is the gradient of the same objective, with dropout, but with batch normalization using the fed moving
+// statistics. A worker uses it for a batch with too few rows, and then leaves the statistics unchanged. In format 2, every rows input and
+// every weight has it if the graph has moving statistics, and none has it otherwise.
+//
+// Dropout. Let k be an example's key, l the index of a dropout call (from 0, in call order), and u the row-major position of a unit among
+// the example's values. The unit is kept if the upper 24 bits of Mix(k xor Mix((l+1)·2³² + u)), divided by 2²⁴, are at least the rate. Kept
+// values are divided by 1 − rate. Mix is the finaliser of SplitMix64. An example therefore keeps the same units on every worker and in
+// every batch, and the same units as with the native engine.
+
+// # Refused graphs
+//
+// The graph is a GraphDef of plain nodes. The following are refused, each with the node's name and a remedy:
+//
+//   - ops that are not in the table of internal/model/graphfile/ops.txt: those that touch files, network, Python, resources, queues,
+//     strings or output, that draw random numbers, call functions or loop; a library of functions;
+//   - attributes that the op does not have, or of another type or value than it allows; a wrong number of inputs, or types that do not
+//     agree along an edge; strings, complex and quantized numbers;
+//   - inputs that do not exist, cycles, names used twice, devices;
+//   - gathers with batch dimensions, which make TensorFlow abort the process if a rank is unknown;
+//   - constants whose shape and content do not agree, more than 2²⁶ values in one or 256 MiB in all;
+//   - more than 100,000 nodes.
+//
+// TensorFlow checks the tensor shapes inside the graph. The driver compares the shape of every fetched tensor with the shapes given above.
+
 // graph is a validated GraphDef.
 type graph struct {
 	nodes  []*node

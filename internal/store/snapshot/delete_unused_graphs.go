@@ -16,7 +16,7 @@ import (
 //
 // Graph files and imported model files are shared between jobs and stored by hash. After storing a new file, the trainer deletes the
 // unreferenced ones, except the last 64 uploads. The collector follows the rule "write, then check" of
-// docs/design/snapshots.md#garbage-collection, and never reuses a name.
+// garbage_collect.go, and never reuses a name.
 //
 // Rejected:
 //   - A copy in every snapshot and version. That is up to 512 MiB, a hundred times over.

@@ -13,7 +13,7 @@ import (
 // nothing is deleted from folders numbered above the last record. So a later manifest cannot need an old blob unless
 // the newest manifest that the collector saw needed it too. The only exception is resuming from an older snapshot. That
 // requires a savepoint, and either the collector sees the savepoint or the savepoint's creator sees the collection
-// (docs/design/snapshots.md#garbage-collection).
+// (garbage_collect.go).
 
 // ChainRecord summarizes one record of a job's chain for PlanGarbageCollection.
 type ChainRecord struct {

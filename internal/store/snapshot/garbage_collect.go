@@ -15,6 +15,29 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Why collection is safe
+//
+// The leading trainer deletes old snapshots. It may be deposed or paused between deciding and deleting, while a successor also collects and
+// a user makes a savepoint.
+//
+// Manifests stay from the oldest kept snapshot on, because they hold the schedules in between. Three rules make collection safe without a
+// clock:
+//
+//   - Garbage stays garbage. A new manifest refers only to its own blobs and those of the previous snapshot. The newest snapshot and all
+//     folders after it are never touched, and numbers are never reused. A decision based on an old view of the chain is therefore still
+//     correct.
+//   - Write, then check. Only a savepoint can revive an old snapshot. The collector records its intent in the chain collected/, and then
+//     lists the savepoints and rereads the snapshot chain. NewSavepoint writes its record and then reads collected/. At least one of them
+//     sees the other's write. Either the collector spares the blobs, or the savepoint is refused.
+//   - Concurrent collectors collide on the record number, and the loser starts over. The last 16 records are kept, so that a paused
+//     collector finds its number taken.
+//
+// Rejected:
+//
+//   - Deleting by age, or after a grace period. Clocks differ, and a process can be paused for any time.
+//   - Reference counts. Each count would have two writers, and be wrong after a crash.
+//   - Relying on the leader's lease. It can expire between the check and the deletion.
+
 // # Garbage collection
 //
 // A chain has no gaps, so one held snapshot would keep all later manifests. After 1,000 of them it is archived (archive.go): its files are

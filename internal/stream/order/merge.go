@@ -9,6 +9,15 @@ import (
 
 // # The order
 //
+// Trained by offset, a backlog ends with the oldest rows of its longest partition. So a sequencer merges the partitions: it repeatedly
+// takes the first row of the partition where that row has the smallest key. A partition's own order never changes.
+//
+// Rejected:
+//
+//   - Waiting for a watermark of every partition. One idle partition would stop the job.
+
+// # The order
+//
 //	part of a key, in order  source
 //	event time               time.column, or else the first inferred time column. Submit uses a column only if its times rise within the
 //	                         partitions, and records it as train.order_by

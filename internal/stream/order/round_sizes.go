@@ -8,6 +8,16 @@ import (
 
 // # Lanes share a round by rank
 //
+// A round is the batch that a topic of one partition would have, and grows with the job. Every push has a fixed cost, so a round uses only
+// as many lanes as it needs. With the defaults, the first 524,288 rows give the same bits as in one partition.
+//
+// Rejected:
+//
+//   - Giving each lane some of the partitions. A worker would read less. But a skewed key would overload one lane and exceed train.batch,
+//     every lane would push in every small round, and the bits would depend on the number of partitions.
+
+// # Lanes share a round by rank
+//
 // When train.linger ends a round early, the next round has only the rest of it. Later rounds therefore end where they would on a backlog.
 // Otherwise one pause would shift all of them, which matters for periodic data: on Elec2, a shift by 14 rows raises the loss of a linear
 // model by a third.

@@ -15,3 +15,13 @@
 // earlier run ended and whatever the batch sizes are. A key also names the key that it follows, so
 // the same holds for concurrent runs: each appends only the rows that the others have not.
 package produce
+
+// # Conditional appends
+//
+// Each append of produce has a key INPUT/NUMBER, where the number grows with the position in the input. A repeated key adds nothing, and a
+// lower number is refused. That is not enough for two concurrent runs with different append sizes: rows 0–99 of one run would be accepted
+// after rows 0–59 of the other, so rows 0–59 would be stored twice.
+//
+// A key of the form INPUT/AFTER..NUMBER is therefore accepted only if the input's last key in that partition has the number AFTER.
+// Otherwise the append fails with ErrConflict. The check is atomic with the append. After a conflict, produce rereads the last key, skips
+// the stored rows and continues. Concurrent runs together add each row once, in order.

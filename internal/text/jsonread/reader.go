@@ -272,7 +272,8 @@ func (r *Reader) Number() (text []byte, whole bool, err error) {
 		r.pos++
 	}
 	if at() == '0' {
-		if r.pos++; at()-'0' <= 9 {
+		r.pos++
+		if at()-'0' <= 9 {
 			r.pos = start
 			return nil, false, r.ErrorAtOffset("a number without a leading zero is expected")
 		}

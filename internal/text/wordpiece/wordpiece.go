@@ -10,15 +10,16 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// Settings describes a tokenizer. docs/format/graph.md explains the members.
+// Settings describes a tokenizer. A text becomes First, its pieces and Last. The last three fields are the options of
+// BERT's normalization.
 type Settings struct {
-	Pieces       []string `json:"pieces"`
-	Special      []string `json:"special"`
-	Unknown      string   `json:"unknown"`
+	Pieces       []string `json:"pieces"`  // the vocabulary
+	Special      []string `json:"special"` // pieces that are found in the raw text, before anything else
+	Unknown      string   `json:"unknown"` // the piece of a word that cannot be split
 	First        string   `json:"first"`
 	Last         string   `json:"last"`
-	Prefix       string   `json:"prefix"`
-	LongestWord  int      `json:"longest_word"`
+	Prefix       string   `json:"prefix"`       // the beginning of a piece that continues a word
+	LongestWord  int      `json:"longest_word"` // characters of the longest word that is split, at most 1,000
 	Lowercase    bool     `json:"lowercase"`
 	StripAccents bool     `json:"strip_accents"`
 	SplitChinese bool     `json:"split_chinese"`

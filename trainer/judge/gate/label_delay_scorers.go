@@ -7,6 +7,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # Late labels
+//
+// With a label.delay, a client's row is answered by a model whose newest label is one delay old. The gate's accounts score a row right
+// after the rows before it were learned. They can therefore favour a model that only repeats the labels of a burst.
+//
+// The gate therefore marks one version per quarter of the delay, and scores each row a second time, with the marked version that is nearest
+// to being one delay older. A row is skipped if that version is off by more than half a delay, or if the newest one has learned over four
+// times as many rows.
+
 // This file chooses the versions that score rows at a job's label delay. A client's row is answered by a model whose newest label is one
 // delay old. The Line therefore marks a version every quarter of the delay, and each row is scored once more, with the marked version
 // that is nearest to being one delay older than the row.

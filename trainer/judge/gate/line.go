@@ -36,7 +36,7 @@ const (
 	numPredictors
 )
 
-// Constants of the rule. docs/design/gate.md has the reasons for them.
+// Constants of the rule. internal/dev/gatebench/rules has the case that needs each.
 const (
 	lostLimit    = 8    // nats by which summed excess loss must pass its earlier peak to replace a champion, at the default gate.alpha
 	mostLimit    = 150  // upper bound on the threshold for replacing a champion, in nats, before a share of LineState.Debt is added

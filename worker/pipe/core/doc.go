@@ -7,5 +7,14 @@
 //
 // Invariant: if the last key with a source partition's prefix has the number N, the target partition contains each of
 // its rows from before source offset N exactly once. An append names the key that it follows, so no other append can
-// come in between (docs/design/stream.md#conditional-appends).
+// come in between (package internal/stream/produce).
 package core
+
+// # Resuming from the last key
+//
+// A pipe's position is stored in its output. Each conditional append has the key PIPE/AFTER..NEXT, where NEXT is the source offset read so
+// far. A process that takes over reads the last keys and resumes at the lowest.
+//
+// Rejected:
+//
+//   - Offsets only in the pipe's record. A crash between the two writes would duplicate or lose rows.

@@ -43,3 +43,68 @@
 // builds x, stepper.go computes a batch, and state_update.go defines the update that a batch sends. numeric_kernels.go holds the
 // inner loops that have an assembly version.
 package auto
+
+// # Reasons
+//
+// Learning an arbitrary table in one pass without tuning takes more than gradients. auto also uses label averages per value, a Newton
+// solver, and bucket edges and column pairs chosen during training.
+//
+//   - Counts are table rows (values, pairs) with an additive update rule (optim.Tally), so batches from several partitions add up.
+//   - The home shard owns the solver. A batch sends it sums and one representative row. This costs 0.2 % in loss against solving row by
+//     row, and takes a hundredth of the bytes. The shard merges in partition order, so exactly-once, snapshots and reproducibility hold
+//     unchanged.
+//   - There are two ensembles. Progressive predictions include fast weights that track sudden change. A thousand rows later, those weights
+//     can be worse than the baseline, so versions and the gate use an ensemble without them. A progressive loss far below the versions'
+//     loss is therefore normal.
+//   - Rare values expire after 1,048,576 to twice as many examples, unless the job configures the tables. Otherwise ids that never recur
+//     would fill a table up to its limit of four million rows.
+//
+// Rejected:
+//
+//   - Solving in the worker and pushing weight differences. Differences from two partitions do not add up, and decay would be applied
+//     twice.
+//   - Sending the batch's Gram matrix. It takes 17 kB per batch and gained nothing.
+//   - Bucket edges that track recent values. Each move costs 0.5 % in loss. Edges move only when most values lie outside them.
+//   - A smaller row limit in place of expiry. Recurring ids would share a row with the one-off ids.
+
+// # Trees
+//
+// Single columns and pairs miss deeper interactions: offline boosted trees did better on half of 22 public tables. The home shard keeps the
+// last 32,768 rows (at most 8 MiB) and grows trees of depth 6 from them. The trees' score is one more member of both ensembles.
+//
+//   - Growing runs in the background. New trees take effect when the row count has grown by another eighth, and training waits if they are
+//     not ready, so timing does not affect results. A restored process regrows them from the kept rows.
+//
+// Rejected:
+//
+//   - A second pass over the kept rows for the other members. Label averages would leak each row's label.
+
+// # Late labels
+//
+// From the second payment with a stolen card on, the card's label average gives the label away, but a client whose labels come days later
+// never has that input. A job with a label.delay therefore has an embargo:
+//
+//   - The home shard cuts the stream into epochs of at most one delay, which have nothing to do with the fencing tokens of that name. Their
+//     times are the rows' own, so a rebuild gets the same epochs.
+//   - Training and versions read a table row's sums as they were when the current epoch began, so the trained model is the served one.
+//   - There are no fast weights. The progressive loss can still be lower than a client's, because the solvers and the network follow runs
+//     of similar labels.
+//
+// Rejected:
+//
+//   - Leaving columns of ids out. Some ids have a lasting worth, such as the addresses that attacks keep coming from.
+//   - A second cursor over the log, one delay behind. It reads every row twice, and must retain a delay's worth of rows.
+
+// # Earlier labels
+//
+// Windows over the label are columns, so replicas compute them from the topic. A stored version therefore has the newest labels too, and
+// the gate can judge it or roll back to it. State in the model would be current only under live updates.
+
+// # Renewal
+//
+// Without renewal an old job adapts slowly: its trees are regrown at ever longer intervals, its solvers are sure of their weights, and its
+// pairs are fixed. These schedules therefore follow the job's age, and a rise of the loss sets the age back to 8,192 rows
+// (job_age_reset.go).
+//
+// A renewal grows the trees anew from recent rows, raises the solvers' variances, and chooses the pairs again. A job earns one per 524,288
+// rows, and saves up to four.

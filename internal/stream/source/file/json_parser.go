@@ -100,7 +100,8 @@ func (p *jsonParser) list() (jsonValue, *recordError) {
 		v.items = append(v.items, item.text)
 		return bad.asError()
 	})
-	if v.text = p.b[v.at:p.Offset()]; v.kind != jsonOther {
+	v.text = p.b[v.at:p.Offset()]
+	if v.kind != jsonOther {
 		*p.items = v.items
 	}
 	return v, p.fault(err)

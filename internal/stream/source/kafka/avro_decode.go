@@ -134,14 +134,16 @@ func (g *avroGoType) store(v reflect.Value, c *fieldValue) (err error) {
 			c.i = 1
 		}
 	case reflect.Int32, reflect.Int64:
-		if c.i = v.Int(); c.kind == kindFloat64 { // in a union of numbers
+		c.i = v.Int()
+		if c.kind == kindFloat64 { // in a union of numbers
 			c.kind = kindInt64
 		}
 	case reflect.Float32, reflect.Float64:
 		c.f = v.Float()
 	case reflect.String:
 		text := v.String()
-		if c.b = unsafe.Slice(unsafe.StringData(text), len(text)); !utf8.ValidString(text) { //nolint:gosec // the bytes are only read
+		c.b = unsafe.Slice(unsafe.StringData(text), len(text)) //nolint:gosec // the bytes are only read
+		if !utf8.ValidString(text) {
 			c.fault = errNotUTF8
 		}
 	case reflect.Int:

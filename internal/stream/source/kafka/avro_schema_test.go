@@ -213,7 +213,8 @@ func BenchmarkAvro(b *testing.B) {
 		fields = append(fields, `"`+name+`"`, `["null", "`+[]string{"long", "double", "string"}[i%3]+`"]`)
 		columns = append(columns, name+":"+[]string{"int64", "float64", "text"}[i%3])
 		value := slices.Concat(long(1), [][]byte{long(int64(1000 * i)), make([]byte, 8), sized("value " + name)}[i%3])
-		if full = append(full, value...); i%4 == 0 {
+		full = append(full, value...)
+		if i%4 == 0 {
 			value = long(0)
 		}
 		sparse = append(sparse, value...)
@@ -231,7 +232,8 @@ func BenchmarkAvro(b *testing.B) {
 				if err := d.Parse(records[i%2]); err != nil {
 					b.Fatal(err)
 				}
-				if d.Append(); i%1000 == 0 {
+				d.Append()
+				if i%1000 == 0 {
 					d.Take().Release()
 				}
 			}

@@ -22,3 +22,16 @@
 //
 // The message format is described in docs/format/stream-message.md.
 package kafka
+
+// # Reading by offset
+//
+// The protocol needs offset ranges that contain the same rows on every read. Kafka counts messages, gives offsets to commit markers, has no
+// conditional append, and deletes by its own retention rules. stream.kafka.format selects one of two kinds of topic.
+//
+// Readers send their own read-committed Fetch requests. Each reader therefore knows its exact position, also across markers and aborted
+// transactions, and nothing resets it.
+//
+// Rejected:
+//
+//   - The client library's consumer. It resets positions by its own rules and silently skips empty ranges. Its group would be a second
+//     record of positions.

@@ -16,6 +16,11 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
+// # The hold of a backup
+//
+// The key b.ID of the bucket holds {"seconds", "copied"}. For that many seconds after the key was stored, only the streams in copied drop
+// rows.
+
 // This file supports backups. It suspends retention while a backup runs, and interprets a copy of the topics bucket.
 
 // backupHold is the entry in the key-value bucket by which a running backup keeps partitions from dropping rows.

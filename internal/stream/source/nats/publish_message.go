@@ -18,6 +18,24 @@ import (
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
+// # The rules of an append
+//
+//   - Offsets are dense. The next offset is the last message's first offset plus its rows. An append is published with
+//     Nats-Expected-Last-Sequence set to that message's sequence, for format 1 in 13 digits or more (then the header has a multiple of 8
+//     bytes, and a reader finds values aligned in its memory; a reader does not rely on it); if another message came first, the server
+//     refuses it and the tail is read again.
+//   - A lost reply causes no duplicate. The message can only be directly after the sequence that it expected. If that position is taken,
+//     the mark shows whether it holds this append's message. If it is free, the append is sent again with the same condition, which also
+//     rejects a late copy of the first attempt.
+//   - An append key is accepted only once, without a time limit. The last key of a prefix is in the last message under the prefix's own
+//     subject. The keys of a prefix increase, so a search finds an older key, and its range of offsets is returned. A conditional append
+//     with the key PREFIX/AFTER..NUMBER is checked under the sequence condition above, and stored as PREFIX/NUMBER. An AFTER of 0 also
+//     matches a prefix without keys.
+//   - A request's key is remembered for a limited time. Its prefix is tidemill-request: and the XXH3-128 of the idempotency key in
+//     hexadecimal, followed by :of=PARTITIONS if the topic has grown. Its number is the count of the request's rows up to the message's
+//     last one, times 2²⁷, plus 27 bits of a hash of the request. It is found among the partition's recent messages and its pages (design:
+//     keys of requests).
+
 // maxSpaceRetries limits how often one append grows or purges the partition and retries. It exceeds the number of steps
 // needed to grow from the smallest reservation to a whole store.
 const maxSpaceRetries = 64

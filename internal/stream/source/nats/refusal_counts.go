@@ -13,6 +13,11 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/refusals"
 )
 
+// # The stored counts
+//
+// The key refusals of the bucket holds a JSON list of up to 256 {"topic", "cause", "appends", "rows", "last", "reason"}. It is written by
+// compare-and-set.
+
 // RefusalsKey is the bucket key of the counts of refused appends. The counts are not part of a topic's record, because a
 // topic whose first append is refused has no record.
 const RefusalsKey = "refusals"

@@ -17,6 +17,11 @@ import (
 	"github.com/tidemill/tidemill/internal/stream/source/segment"
 )
 
+// # The stored account
+//
+// The key g.TOPIC.IDENTITY.PARTITION of the bucket holds {"bytes", "newest", "damaged"}. It outlasts the topic until the segments are
+// deleted.
+
 // A ledger accounts for the segments of one partition. Its record is stored before the first segment, and outlasts the topic until the
 // last one is deleted. So a keeper deletes only what its own stream has recorded, even if a copy of that stream shares the store.
 type ledger struct {

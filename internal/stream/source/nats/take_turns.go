@@ -12,6 +12,18 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+// # Signals
+//
+// Writers of a partition take turns by signals. A signal is an empty message to the partition's subject with the TOKEN -. Its
+// Nats-Expected-Last-Sequence is 10¹⁸, so the server refuses it. Its reply subject is _INBOX.tm.TOPIC.IDENTITY.PARTITION.WRITER.join or
+// ….leave, where WRITER is a random name.
+//
+// Each writer subscribes to _INBOX.tm.>, and keeps a queue for each partition from the refusals that it receives. join puts a writer at the
+// end, and leave removes it. The first writer is also removed after one second.
+//
+// A writer joins if its last try has lost, or if the queue has other writers. It tries once it is first, and then leaves. A writer that
+// ignores signals, as those of 85f9f36 and earlier do, is still correct.
+
 // This file makes the processes that append to one partition take turns. The sequence condition alone is unfair: the last winner
 // needs one round trip for its next message, and a loser needs several.
 //

@@ -1,4 +1,4 @@
-"""Takes turns with the other processes that append to a partition (docs/format/stream-message.md#turns).
+"""Takes turns with the other processes that append to a partition (internal/stream/source/nats/take_turns.go).
 
 The queue only decides who tries next. Offsets and keys rely on the sequence condition alone.
 """

@@ -13,6 +13,11 @@ import (
 	"github.com/tidemill/tidemill/trainer/judge/internal/rows"
 )
 
+// # Backlogs are scored in hindsight
+//
+// When many rows arrive at once, the newest state is too old to say how the job does on them. The trainer therefore cuts within a backlog,
+// and the rows wait for these versions. They wait for at most 30 s per version.
+
 // This file scores backlogs in hindsight. When many rows arrive at once, the version that was newest then is too old to
 // represent the job. The trainer makes versions within such a backlog (trainer/core/backlog_cuts.go). The rows wait for
 // these versions, and each row is scored by the newest one that was not trained on it.

@@ -11,7 +11,7 @@
 // server runs. If the files and the witness leave open what was lost, the Guard changes nothing and returns an error. [Repair] then keeps
 // all that is intact.
 //
-// docs/design/stream.md#damaged-files and the notes below have the reasons and the formats.
+// The notes below have the reasons and the formats.
 package integrity
 
 // # Damaged files
@@ -49,3 +49,12 @@ package integrity
 //
 // Each folder in stream-quarantine holds the files of one repair. Its losses.json, if there is one, is a list of {"topic", "partition",
 // "offsets": {"first", "next"}, "at_least"}. An entry without a topic stands for records.
+
+// # Why the check exists
+//
+// The server repairs by discarding. It cuts a block off at the first bad checksum, gives the lost sequences to new messages, and allocates
+// memory for whatever sequence a damaged message states. So one check reads the files of topics and buckets before the server opens them.
+//
+// Rejected:
+//
+//   - Refusing every damaged store. One flipped bit would stop all topics until an operator comes.
