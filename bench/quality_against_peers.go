@@ -384,7 +384,7 @@ func measureTidemillQuality(ctx context.Context, cfg *QualityConfig, s dataset, 
 		_ = l.stop() // stop learn, so that the replay has the machine to itself
 		return predictThenAppend(ctx, cfg, job, table, r)
 	}
-	model, err := l.trainKeepingVersions(ctx, job)
+	model, err := l.trainKeepingVersions(ctx, job, table.Rows())
 	if err != nil {
 		return fmt.Errorf("cannot train the job that learn chose: %w", err)
 	}

@@ -48,8 +48,9 @@ type servedPredictionQuality struct {
 }
 
 // trainKeepingVersions runs the job of `tidemill learn` again under another name, and returns that name. The first run has
-// deleted the files of its early versions if they were large. This one keeps up to 1 GiB of them.
-func (l *learnProcess) trainKeepingVersions(ctx context.Context, job []byte) (model string, err error) {
+// deleted the files of its early versions if they were large. This one keeps up to 1 GiB of them. It stands for a
+// stream, so it asks for a version after each tenth of the rows, which a long backlog does not get by default.
+func (l *learnProcess) trainKeepingVersions(ctx context.Context, job []byte, rows int64) (model string, err error) {
 	doc, err := spec.Parse(job, "the job")
 	if err != nil {
 		return "", err
@@ -57,6 +58,7 @@ func (l *learnProcess) trainKeepingVersions(ctx context.Context, job []byte) (mo
 	s := doc.Spec
 	s.Model = "kept-" + s.Model
 	s.Train.Snapshot.Keep = tidemill.KeepVersions
+	s.Train.Snapshot.Rows = (rows + 9) / 10
 	name := filepath.Join(l.dir, "job.yaml")
 	if err := os.WriteFile(name, spec.WriteYAMLWithZeroLabelDelay(s), 0o644); err != nil {
 		return "", err
