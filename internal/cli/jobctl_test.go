@@ -14,6 +14,7 @@ import (
 	"github.com/tidemill/tidemill/internal/cli/jobctl"
 	"github.com/tidemill/tidemill/internal/cli/jobfile"
 	"github.com/tidemill/tidemill/jobs"
+	"github.com/tidemill/tidemill/trainer/control"
 )
 
 func TestPrepare(t *testing.T) {
@@ -59,7 +60,7 @@ func TestLifeOfAJob(t *testing.T) {
 	wait := func(until jobctl.WaitCondition) (jobs.Status, error) {
 		return jobctl.Wait(ctx, c, "m", until, func(jobs.Status) {})
 	}
-	control := func(verb string) {
+	order := func(verb string) {
 		t.Helper()
 		if _, err := jobctl.ChangeJobState(ctx, c, "m", verb, ""); err != nil {
 			t.Fatalf("%s: %v", verb, err)
