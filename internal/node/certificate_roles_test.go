@@ -365,7 +365,7 @@ func testHTTP(t *testing.T, dir string, nodes map[string]*Node) {
 // Segments hold rows, which a parameter server may neither read nor write.
 func TestRolesForSegments(t *testing.T) {
 	name := segment.Folder("t", "identity", 0) + segment.ID{After: 1}.String()
-	for _, spelling := range []string{name, "/" + name, "trainer/control/../" + name} {
+	for _, spelling := range []string{name, "/" + name, "jobs/../" + name} {
 		if who := slices.Concat(blobReaderRoles(spelling), blobWriterRoles(spelling)); slices.Contains(who, RolePS) {
 			t.Errorf("%s is open to %v", spelling, who)
 		}
