@@ -98,7 +98,7 @@ func (r *stateDecoder) alertLog(examples int64) (l alertLog) {
 // MostFrequentAlertReasons returns the most frequent reasons, the commonest first.
 func MostFrequentAlertReasons(counts map[jobs.AlertCause]int64) (all []jobs.AlertReasonCount) {
 	for cause, n := range counts {
-		all = append(all, jobs.AlertReasonCount{cause, n})
+		all = append(all, jobs.AlertReasonCount{AlertCause: cause, Alerts: n})
 	}
 	slices.SortFunc(all, func(a, b jobs.AlertReasonCount) int {
 		return cmp.Or(cmp.Compare(b.Alerts, a.Alerts), cmp.Compare(a.AlertCause.String(), b.AlertCause.String()))

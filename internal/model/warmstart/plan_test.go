@@ -107,11 +107,11 @@ func only(f func(*tidemill.Spec)) func(*tidemill.Spec, *Source, *TargetJob) {
 }
 
 func rules() []rule {
-	gone := func(what string) jobs.Item { return jobs.Item{what, jobs.Dropped, true, ""} }
-	fresh := func(what string) jobs.Item { return jobs.Item{what, jobs.Initialised, false, ""} }
-	no := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Refused, false, why} }
-	yes := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Carried, false, why} }
-	left := func(what, why string) jobs.Item { return jobs.Item{what, jobs.Dropped, false, why} }
+	gone := func(what string) jobs.Item { return jobs.Item{What: what, Action: jobs.Dropped, Trained: true} }
+	fresh := func(what string) jobs.Item { return jobs.Item{What: what, Action: jobs.Initialised} }
+	no := func(what, why string) jobs.Item { return jobs.Item{What: what, Action: jobs.Refused, Why: why} }
+	yes := func(what, why string) jobs.Item { return jobs.Item{What: what, Action: jobs.Carried, Why: why} }
+	left := func(what, why string) jobs.Item { return jobs.Item{What: what, Action: jobs.Dropped, Why: why} }
 	return []rule{
 		// Changes to features.
 		{"hash buckets", only(func(s *tidemill.Spec) { at(s, "item").Hash.Buckets = 200 }), []jobs.Item{no("feature item", "hash into 100 buckets before, hash into 200 buckets now")}},
