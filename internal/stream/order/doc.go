@@ -10,5 +10,5 @@
 //   - [PartitionLaneMap] maps a job's partitions to the parts of the training protocol.
 //
 // The package does no I/O and reads no clock. Package merged connects it to a topic.
-// docs/design/rounds.md has the reasons, and docs/format/snapshot.md the stored form.
+// merge.go and round_sizes.go have the reasons, and internal/store/snapshot/row_order.go the stored form.
 package order
