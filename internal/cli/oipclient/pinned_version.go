@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidemill/tidemill"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/system/retry"
 )
 
@@ -22,9 +23,12 @@ const holdPrefix = "hold:"
 
 const (
 	renewEvery     = time.Second      // a replica may release a held version after five idle seconds
-	requestTimeout = 2 * time.Minute  // limit for one request, including the time to load the version
+	requestTimeout = 2 * time.Minute  // limit for one request of requestRows, including the time to load the version
 	readyTimeout   = 20 * time.Second // how long to retry while a replica is not ready
 	requestRows    = 256
+	// A held version states how many rows it takes, and gets larger requests, which cost less for each row.
+	heldRequestRows  = 1024
+	heldRequestBytes = 8 << 20
 )
 
 // PinnedVersion sends any number of requests to one stored version of a model, without its live updates. It is safe for concurrent use.
@@ -75,14 +79,13 @@ func (p *PinnedVersion) CheckResponseVersion(version int64) error {
 
 // Predict returns the predictions for one or more rows, in as many requests as it takes. named is as for
 // Client.Predict.
-func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, named ...string) (PredictionResponse, error) {
-	columns, step := p.Columns(rows.Schema()), int64(p.RowsPerRequest())
+func (p *PinnedVersion) Predict(ctx context.Context, batch arrow.RecordBatch, named ...string) (PredictionResponse, error) {
+	columns, requests := p.Columns(batch.Schema()), p.splitIntoRequests(batch)
+	defer rows.ReleaseAll(requests)
 	var all PredictionResponse
 	parts := make([][]arrow.Array, len(named))
-	for from := int64(0); from < rows.NumRows(); from += step {
-		part := rows.NewSlice(from, min(from+step, rows.NumRows()))
+	for _, part := range requests {
 		a, err := p.requestPredictions(ctx, columns, part, named)
-		part.Release()
 		if err != nil {
 			return all, err
 		}
@@ -102,18 +105,29 @@ func (p *PinnedVersion) Predict(ctx context.Context, rows arrow.RecordBatch, nam
 	return all, nil
 }
 
-func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string, rows arrow.RecordBatch, named []string) (PredictionResponse, error) {
-	n := int(rows.NumRows())
+// splitIntoRequests returns the rows of each request. The caller releases them.
+func (p *PinnedVersion) splitIntoRequests(batch arrow.RecordBatch) (requests []arrow.RecordBatch) {
+	step := int64(p.RowsPerRequest())
+	for from := int64(0); from < batch.NumRows(); from += step {
+		part := batch.NewSlice(from, min(from+step, batch.NumRows()))
+		requests = append(requests, rows.Split(part, heldRequestBytes)...)
+		part.Release()
+	}
+	return requests
+}
+
+func (p *PinnedVersion) requestPredictions(ctx context.Context, columns []string, batch arrow.RecordBatch, named []string) (PredictionResponse, error) {
+	n := int(batch.NumRows())
 	p.mu.Lock()
 	constant := p.constant
 	p.mu.Unlock()
 	if constant != nil && named == nil { // reuse the first answer, because the replica's constant baseline may have changed since
 		return PredictionResponse{Outputs: constant.Outputs, Predictions: slices.Repeat(constant.Predictions, n), Wide: slices.Repeat(constant.Wide, n)}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout*time.Duration(max(1, n/requestRows)))
 	defer cancel()
 	a, err := retry.WhileNotReady(ctx, readyTimeout, func() (PredictionResponse, error) {
-		return p.client.Predict(ctx, p.model, p.name, columns, rows, named...)
+		return p.client.Predict(ctx, p.model, p.name, columns, batch, named...)
 	})
 	if err != nil {
 		return a, err
@@ -163,8 +177,11 @@ func (d *ModelMetadata) ServerComputedAggregates(schema *arrow.Schema) []string 
 
 // RowsPerRequest returns the number of rows to send in one request.
 func (d *ModelMetadata) RowsPerRequest() int {
-	if d.MaxRows > 0 {
+	switch {
+	case d.MaxRows == 0:
+		return requestRows
+	case slices.ContainsFunc(slices.Concat(d.Wants, d.Fills), func(in Input) bool { return in.List }): // each list is padded to the longest
 		return min(d.MaxRows, requestRows)
 	}
-	return requestRows
+	return min(d.MaxRows, heldRequestRows)
 }

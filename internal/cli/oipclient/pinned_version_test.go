@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
 	"google.golang.org/grpc"
 
 	"github.com/tidemill/tidemill"
@@ -74,5 +76,29 @@ func TestPinned(t *testing.T) {
 				t.Errorf("%s: %d predictions, %v", name, len(a.Predictions), err)
 			}
 		})
+	}
+}
+
+// Long texts make requests shorter, so that none exceeds the size that a replica accepts.
+func TestRequestsAreLimitedInRowsAndBytes(t *testing.T) {
+	for _, c := range []struct {
+		model     ModelMetadata
+		textBytes int
+		want      int // rows of the first request
+	}{
+		{ModelMetadata{MaxRows: 4096}, 10, 1024},
+		{ModelMetadata{MaxRows: 100}, 10, 100},
+		{ModelMetadata{MaxRows: 4096, Wants: []Input{{List: true}}}, 10, 256},
+		{ModelMetadata{MaxRows: 4096}, 30_000, 256},
+	} {
+		b := array.NewRecordBuilder(memory.DefaultAllocator, arrow.NewSchema([]arrow.Field{{Name: "text", Type: arrow.BinaryTypes.String}}, nil))
+		b.Field(0).(*array.StringBuilder).AppendValues(slices.Repeat([]string{strings.Repeat("x", c.textBytes)}, 1500), nil)
+		requests, sent := (&PinnedVersion{ModelMetadata: c.model}).splitIntoRequests(b.NewRecordBatch()), int64(0)
+		for _, r := range requests {
+			sent += r.NumRows()
+		}
+		if first := int(requests[0].NumRows()); first != c.want || sent != 1500 {
+			t.Errorf("%+v: the first request has %d rows, and all have %d", c, first, sent)
+		}
 	}
 }

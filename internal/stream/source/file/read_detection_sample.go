@@ -32,7 +32,11 @@ func readSample(r io.Reader, sample []byte, format Format, minLines, lines int, 
 			fires = t.C
 		}
 		if cap(sample)-len(sample) < 64<<10 {
-			sample = slices.Grow(sample, max(64<<10, len(sample))) // doubling copies less than append's own growth
+			more := len(sample) // doubling copies less than append's own growth
+			if live == nil && len(sample) >= 1<<20 {
+				more = max(more/4, min(len(sample)/max(1, have)*lines*9/8, maxSampleBytes)-len(sample)) // as the lines so far suggest
+			}
+			sample = slices.Grow(sample, more+64<<10)
 		}
 		free := sample[len(sample) : len(sample)+(64<<10)]
 		var n int

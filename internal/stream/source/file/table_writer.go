@@ -1,10 +1,12 @@
 package file
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/csv"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -26,11 +28,11 @@ type Writer interface {
 func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.Writer, *arrow.Schema) (Writer, error)) (Writer, error) {
 	switch {
 	case f == CSV:
-		c := &csvWriter{w: csv.NewWriter(w)}
+		c := &csvWriter{w: csv.NewWriter(bufio.NewWriterSize(w, 1<<18))} // the csv.Writer takes over this buffer, and flushes it
 		for _, field := range schema.Fields() {
-			c.line = append(c.line, escapeFormula(field.Name))
+			c.cells = append(c.cells, escapeFormula(field.Name))
 		}
-		return c, c.w.Write(c.line)
+		return c, c.w.Write(c.cells)
 	case f == Arrow:
 		return ipc.NewFileWriter(w, ipc.WithSchema(schema))
 	case f == Parquet && newParquet != nil:
@@ -42,38 +44,51 @@ func NewWriter(w io.Writer, f Format, schema *arrow.Schema, newParquet func(io.W
 // csvWriter writes CSV that reads back as the same values: a null is an empty field, and times are RFC 3339. The
 // exception is text that a spreadsheet would evaluate; see escapeFormula.
 type csvWriter struct {
-	w    *csv.Writer
-	line []string
-	text []byte // holds the cells of line that are not text columns
+	w     *csv.Writer
+	cells []string // the cells of some rows, row by row
+	text  []byte   // holds those cells that are not from text columns
 }
 
+// tileCells is about the number of cells that a csvWriter formats at a time. It goes by columns, which reads memory in order.
+const tileCells = 8192
+
 func (c *csvWriter) Write(rec arrow.RecordBatch) error {
-	cells := make([]func(row int) string, rec.NumCols())
-	for k, col := range rec.Columns() {
-		cells[k] = c.formatter(col)
-	}
-	for i := range int(rec.NumRows()) {
-		c.text = c.text[:0]
+	width, all := int(rec.NumCols()), int(rec.NumRows())
+	tileRows := 1 + tileCells/max(1, width)
+	for first := 0; first < all; first += tileRows {
+		n := min(tileRows, all-first)
+		c.cells, c.text = slices.Grow(c.cells[:0], n*width)[:n*width], c.text[:0]
+		clear(c.cells)
 		for k, col := range rec.Columns() {
-			c.line[k] = ""
-			if col.IsValid(i) {
-				c.line[k] = cells[k](i)
+			format, isFull := c.formatter(col), col.NullN() == 0
+			for i := range n {
+				if isFull || col.IsValid(first+i) {
+					c.cells[i*width+k] = format(first + i)
+				}
 			}
 		}
-		if err := c.w.Write(c.line); err != nil {
-			return err
+		for i := range n {
+			if err := c.w.Write(c.cells[i*width:][:width]); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-// formatter returns a function that formats a value of col. The text is valid until the next row.
+// formatter returns a function that formats a value of col. The text is valid until c.text is reset.
 func (c *csvWriter) formatter(col arrow.Array) func(row int) string {
 	switch a := col.(type) {
 	case *array.String:
 		return func(i int) string { return escapeFormula(a.Value(i)) }
 	case *array.LargeString:
 		return func(i int) string { return escapeFormula(a.Value(i)) }
+	case *array.Float64:
+		return func(i int) string {
+			from := len(c.text)
+			c.text = rows.AppendFloat(c.text, a.Value(i), 64)
+			return unsafeString(c.text[from:])
+		}
 	}
 	asJSON := func(i int) string {
 		from := len(c.text)
@@ -91,6 +106,9 @@ var signedNumber = regexp.MustCompile(`^ *[-+]([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+
 
 // escapeFormula puts an apostrophe before text that a spreadsheet could take for a formula. Some spreadsheets skip leading spaces.
 func escapeFormula(text string) string {
+	if text != "" && text[0] > '@' { // most texts start with a letter
+		return text
+	}
 	if s := strings.TrimLeft(text, " "); s == "" || !strings.Contains("=+-@\t\r\n", s[:1]) || signedNumber.MatchString(text) {
 		return text
 	}

@@ -45,11 +45,11 @@ func AppendJSONValue(dst []byte, a arrow.Array, i int) []byte {
 	case *array.Float32:
 		return appendJSONFloat(dst, float64(a.Value(i)), 32)
 	case *array.Timestamp:
-		return appendJSONText(dst, a.Value(i).ToTime(a.DataType().(*arrow.TimestampType).Unit).UTC().Format(time.RFC3339Nano))
+		return appendJSONTime(dst, a.Value(i).ToTime(a.DataType().(*arrow.TimestampType).Unit), time.RFC3339Nano)
 	case *array.Date32:
-		return appendJSONText(dst, a.Value(i).ToTime().Format(time.DateOnly))
+		return appendJSONTime(dst, a.Value(i).ToTime(), time.DateOnly)
 	case *array.Date64: // Date64.ToTime is not used, because it rounds dates before 1970 up
-		return appendJSONText(dst, time.UnixMilli(int64(a.Value(i))).UTC().Format(time.DateOnly))
+		return appendJSONTime(dst, time.UnixMilli(int64(a.Value(i))), time.DateOnly)
 	case array.ListLike:
 		dst = append(dst, '[')
 		from, to := a.ValueOffsets(i)
@@ -77,10 +77,19 @@ func AppendJSONValue(dst []byte, a arrow.Array, i int) []byte {
 	return appendJSONText(dst, a.ValueStr(i))
 }
 
+func appendJSONTime(dst []byte, t time.Time, layout string) []byte {
+	return append(t.UTC().AppendFormat(append(dst, '"'), layout), '"')
+}
+
 func appendJSONFloat(dst []byte, v float64, bits int) []byte {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
-		return appendJSONText(dst, strconv.FormatFloat(v, 'g', -1, bits))
+		return append(AppendFloat(append(dst, '"'), v, bits), '"')
 	}
+	return AppendFloat(dst, v, bits)
+}
+
+// AppendFloat appends the shortest text that reads back as v, which is a float of the given number of bits.
+func AppendFloat(dst []byte, v float64, bits int) []byte {
 	if text, ok := appendShortDecimal(dst, v); ok && bits == 64 {
 		return text
 	}
