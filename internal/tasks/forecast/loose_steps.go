@@ -75,7 +75,8 @@ func usualSteps(local []int64) (steps []tidemill.Span) {
 
 // fitsStep reports whether ascending times lie near enough steps, most of which are consecutive.
 func fitsStep(local []int64, step tidemill.Span) bool {
-	if len(local) == 0 {
+	// The first and the last step may each be barely touched, and months differ in length.
+	if len(local) == 0 || local[len(local)-1]-local[0] < (fewTimes-2)*series.SpanMillis(step)*9/10 {
 		return false
 	}
 	grid := series.GridOf(&tidemill.SeriesSpec{Step: step, Anchor: usualTime(local, step)})

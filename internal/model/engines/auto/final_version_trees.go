@@ -16,6 +16,7 @@ func (l *learnedState) markPartitionEnded() {
 		return
 	}
 	if s.growth != nil {
+		close(s.growth.dropped)
 		<-s.growth.done // wait for the pending growth, because it reads rows that a resumed job would overwrite
 	}
 	by := l.plan.finalTreeBudget

@@ -26,6 +26,7 @@ type forestBuilder struct {
 
 	forests []forest
 	done    chan struct{}
+	dropped chan struct{} // closed once the forests are of no use, which ends the build early
 }
 
 // buildForests builds the forests. A class with too few positive or negative rows keeps its old forest.
@@ -33,6 +34,7 @@ func (g *forestBuilder) buildForests() {
 	n := int(g.next - g.first)
 	rows := boostingData{
 		n: n, targets: make([]float32, n), weights: make([]float32, n), scores: make([]float32, n), regression: g.plan.regression, treeWorkBudget: g.effort,
+		dropped: g.dropped,
 	}
 	g.places = make([]int32, n)
 	for i := range g.places {
@@ -139,7 +141,7 @@ func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 	trees := f.trees()
 	fallen, block := make([]uint8, trees*rows.n), make([]uint8, blockRows*trees)
 	v := make([]sortableFloat, g.plan.treeInputCount())
-	for first := 0; first < rows.n; first += blockRows {
+	for first := 0; first < rows.n && !rows.isDropped(); first += blockRows {
 		n := min(blockRows, rows.n-first)
 		for i := range n {
 			f.fillTreeInputs(v, g.row(int(g.places[first+i]), k))
@@ -153,7 +155,7 @@ func (g *forestBuilder) refit(k int, rows *boostingData, f *forest) forest {
 		}
 	}
 	rows.rate = f.rate
-	for t := range trees {
+	for t := 0; t < trees && !rows.isDropped(); t++ {
 		runtime.Gosched()
 		rows.refitLeaves(out.leaves[t*leaves:(t+1)*leaves], fallen[t*rows.n:(t+1)*rows.n])
 	}

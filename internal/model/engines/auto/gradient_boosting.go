@@ -27,6 +27,16 @@ type boostingData struct {
 	regression bool
 	rate       float64 // learning rate: the fraction of a leaf's Newton step that is applied
 	treeWorkBudget
+	dropped <-chan struct{} // as in forestBuilder
+}
+
+func (b *boostingData) isDropped() bool {
+	select {
+	case <-b.dropped:
+		return true
+	default:
+		return false
+	}
 }
 
 // binColumn computes the bins of column j. A value's bin is the number of edges below it, or noValue if the value is
@@ -185,7 +195,7 @@ func (b *boostingData) growForest(f *forest, seed uint64) {
 	for j := range s.places {
 		s.places[j] = uint16(j)
 	}
-	for t := range len(f.leaves) / leaves {
+	for t := 0; t < len(f.leaves)/leaves && !b.isDropped(); t++ {
 		s.chooseColumns()
 		m := s.chooseRows()
 		ends := s.findSplits(f.splits[t*splits:(t+1)*splits], m)

@@ -100,7 +100,7 @@ func (l *learnedState) startDueTrees() {
 		return
 	}
 	g := l.prepareForestBuild(s.begun, s.trainingRowCount(), l.plan.periodicTreeBudget)
-	g.anew, g.done = s.steps%2 == 0, make(chan struct{})
+	g.anew, g.done, g.dropped = s.steps%2 == 0, make(chan struct{}), make(chan struct{})
 	s.growth = g
 	go func() {
 		defer close(g.done)
