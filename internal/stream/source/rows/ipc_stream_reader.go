@@ -19,8 +19,9 @@ import (
 type StreamReader struct {
 	r        *bufio.Reader
 	maxBytes int64
-	file     bool // whether the input began with an Arrow file's magic number, and so must end with it
-	foreign  bool // whether to allow dictionaries and column types that topics do not support
+	arrived  int64 // the number of bytes that r is known to have
+	file     bool  // whether the input began with an Arrow file's magic number, and so must end with it
+	foreign  bool  // whether to allow dictionaries and column types that topics do not support
 	mem      memory.Allocator
 	cur      *ipc.Message
 	reader   *ipc.Reader
@@ -43,6 +44,9 @@ func newStreamReader(r io.Reader, maxBytes int64, mem memory.Allocator, foreign 
 		mem = memory.DefaultAllocator
 	}
 	s := &StreamReader{r: bufio.NewReaderSize(r, 64<<10), maxBytes: maxBytes, mem: mem, foreign: foreign}
+	if inMemory, ok := r.(*bytes.Reader); ok {
+		s.arrived = int64(inMemory.Len())
+	}
 	if magic, _ := s.r.Peek(8); len(magic) == 8 && bytes.Equal(magic[:6], []byte("ARROW1")) {
 		s.r.Discard(8) //nolint:errcheck // the bytes were peeked
 		s.file = true
@@ -198,7 +202,7 @@ func (m *messageReader) readBytes(n int64) ([]byte, error) {
 		return nil, fmt.Errorf("a message of more than %d bytes", m.maxBytes)
 	}
 	const trusted = 1 << 20
-	if n <= trusted {
+	if n <= max(trusted, m.arrived) {
 		b := make([]byte, n)
 		if _, err := io.ReadFull(m.r, b); err != nil {
 			return nil, errors.New("cut short")
