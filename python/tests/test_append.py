@@ -12,6 +12,8 @@ from conftest import clicks, direct
 from test_produce import read
 
 import tidemill
+from tidemill._stream.node import Fitted
+from tidemill.columns import to_table
 from tidemill.errors import InvalidError
 
 
@@ -139,3 +141,28 @@ def test_lists_of_whole_numbers_take_decimals(client: tidemill.Client, topic: st
     for v in [0, 0], [0.25, 1], [2, 3]:
         client.append(topic, [{"v": v}])
     assert client.read(topic)["v"].to_pylist() == [[0, 0], [0.25, 1], [2, 3]]
+
+
+def test_an_event_is_checked_whatever_came_before() -> None:
+    """Rows that repeat the schema of the rows before them take a shortcut, which must not change a result or a refusal."""
+    values: list[Any] = [1, 2.0, 2.5, float("inf"), 2.0**60, "a", None, True]
+    topic = pa.schema([("n", pa.int64()), ("x", pa.float64())])
+    r = np.random.default_rng(1)
+
+    def outcome(fitted: Fitted, rows: pa.Table) -> Any:
+        try:
+            return fitted.fit(rows, None)
+        except InvalidError as e:
+            return str(e)
+
+    shortcuts = 0
+    for _ in range(50):
+        running = Fitted("t", topic)
+        for _ in range(20):
+            names = ["n", "x", "new"][: r.integers(1, 4)] if r.random() < 0.3 else ["n"]
+            rows = to_table([{name: values[r.integers(len(values))] for name in names}])
+            want = outcome(Fitted("t", running.topic), rows)
+            got = outcome(running, rows)
+            shortcuts += got is rows
+            assert got == want
+    assert shortcuts > 10

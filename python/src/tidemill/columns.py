@@ -27,6 +27,8 @@ ACCEPTED = "pandas, polars or pyarrow tables, a dict of columns, or a list of di
 EXACT = 2.0**53  # from this magnitude on, a float64 cannot represent every integer
 FLOAT_DIGITS = 15  # number of decimal digits that a float64 always preserves
 
+COMMON_TYPES = frozenset(t.id for t in (pa.bool_(), pa.int64(), pa.float64(), pa.string()))  # these need no conversion
+
 WRONG = (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError, TypeError, ValueError)
 
 
@@ -50,7 +52,8 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
         raise
     except WRONG as e:
         raise InvalidError(f"the rows cannot be converted to a table: {e}") from e
-    while any(has_members(f.type) for f in t.schema):
+    is_plain = not t.schema.metadata and all(f.type.id in COMMON_TYPES and not f.metadata for f in t.schema)
+    while not is_plain and any(has_members(f.type) for f in t.schema):
         t = with_split_lists(t).flatten()
     seen: set[str] = set()
     for name in t.column_names:
@@ -59,6 +62,8 @@ def to_table(data: Rows, names: Sequence[str] = (), odd: dict[str, str] | None =
         if name in seen:
             raise InvalidError(f"column {name!r} appears twice (rename one)")
         seen.add(name)
+    if is_plain:
+        return t
     fields, columns = [], []
     for f, c in zip(t.schema, t.columns, strict=True):
         try:

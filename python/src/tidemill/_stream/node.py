@@ -99,9 +99,12 @@ class Fitted:
 
     def __init__(self, name: str, topic: pa.Schema | None) -> None:
         self.name, self.topic = name, topic
+        self.exact: pa.Schema | None = None  # the schema of the last rows, if such rows fit as they are
 
     def fit(self, rows: pa.Table, key: str | None) -> pa.Table:
         """Casts rows to the topic's types, and drops all-null columns that the topic lacks."""
+        if self.exact is not None and rows.schema.equals(self.exact, check_metadata=True):
+            return rows
         if len(rows.schema) == 0:
             schema.check(rows.schema)
         if key is not None and key not in rows.column_names:
@@ -116,7 +119,9 @@ class Fitted:
         if len(grown) > len(self.topic):
             schema.check(grown)
         schema.align(fitted.schema.empty_table(), grown, self.name)
-        self.topic = grown
+        is_unchanged = fitted.schema.equals(rows.schema, check_metadata=True)
+        is_exact = is_unchanged and all(f.type == grown.field(f.name).type for f in rows.schema)  # widening depends on the values
+        self.topic, self.exact = grown, rows.schema if is_exact else None
         return fitted
 
 
@@ -154,8 +159,11 @@ class Sending:
 
 def pieces(rows: pa.Table) -> Iterator[pa.Table]:
     """Splits rows into pieces that fit one message. An empty table gives one empty piece, which creates the topic."""
+    if len(rows) <= 1:
+        yield rows
+        return
     step = max(1, min(PIECE_ROWS, len(rows) * PIECE_BYTES // max(1, rows.nbytes)))
-    for at in range(0, max(1, len(rows)), step):
+    for at in range(0, len(rows), step):
         yield rows.slice(at, step)
 
 

@@ -364,6 +364,8 @@ class Run:
 
 def check_sizes(table: pa.Table) -> None:
     """Raises InvalidError if a row is too large for one append. Call it before storing any row of the table."""
+    if table.get_total_buffer_size() <= 4096:  # a few events, whose columns would take longer to measure than to send
+        return
     at = 0 if sum(map(widest, table.columns)) > BATCH_BYTES else len(table)
     while at < len(table):
         at += encoded(table.slice(at, BATCH_ROWS), at)[0]
