@@ -80,10 +80,9 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	if err != nil || len(sets) == 0 || sample.Rows() < minEarlierRows {
 		return LabelAggregates{}, err
 	}
-	// A small gain on the next row may be lost once a version is a little old. Only a short trial has the lower bar.
 	prior := trial.Speculative
 	if sample.Rows() < shortTrial {
-		prior = trial.Plausible
+		prior = trial.Understated
 	}
 	search := trial.NewSearch(LabelAggregates{}, prior, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
 	for _, set := range sets {

@@ -116,3 +116,17 @@ func TestSignificance(t *testing.T) {
 		t.Errorf("no rows give %+v", g)
 	}
 }
+
+// A short trial lowers the bar only for a large gain.
+func TestUnderstatedGains(t *testing.T) {
+	for g, want := range map[Gain]bool{
+		{Share: 0.02, Sure: 2.5, Recent: 0.02}: false,
+		{Share: 0.02, Sure: 3.1, Recent: 0.02}: true,
+		{Share: 0.06, Sure: 0.7, Recent: 0.06}: true,
+		{Share: 0.06, Sure: 0.3, Recent: 0.06}: false,
+	} {
+		if g.IsSignificant(Understated) != want {
+			t.Errorf("%+v: want %v", g, want)
+		}
+	}
+}

@@ -84,8 +84,10 @@ type Prior uint8
 const (
 	// Speculative is for a candidate that nobody has asked for, and that costs state and accuracy if it is useless.
 	Speculative Prior = iota
-	// Plausible is for information that the user has supplied, and that costs little: a table to join, the time itself, or the earlier labels
-	// of a short trial.
+	// Understated is for a speculative candidate in a short trial, in which further inputs raise the loss of the barely trained model. A gain
+	// of largeGain is judged as plausible. A smaller one on the next row may be lost once a version is a little old.
+	Understated
+	// Plausible is for information that the user has supplied, and that costs little: a table to join, or the time itself.
 	Plausible
 	// Supported is for a plausible candidate with further evidence, such as the rank of an aggregate.
 	Supported
@@ -102,12 +104,18 @@ type bar struct {
 
 var bars = [...]bar{
 	Speculative: {least: 2, most: 3, free: 0.25, minShare: 0.01, minRecent: 0},
+	Understated: {least: 0.5, most: 2, free: 0.09, minRecent: math.Inf(-1)},
 	Plausible:   {least: 0.5, most: 2, free: 0.09, minShare: 0.01, minRecent: math.Inf(-1)},
 	Supported:   {least: 0.5, most: 1, free: 0.004, minRecent: math.Inf(-1)},
 }
 
+const largeGain = 0.05
+
 // IsSignificant reports whether a gain is enough to take a candidate. All trials decide by it.
 func (g Gain) IsSignificant(p Prior) bool {
+	if p == Understated && g.Share < largeGain {
+		p = Speculative
+	}
 	b := bars[p]
 	return g.Share > b.minShare && g.Recent >= b.minRecent && g.Sure >= min(b.most, max(b.least, math.Log2(b.free/g.Share)))
 }
