@@ -80,11 +80,7 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	if err != nil || len(sets) == 0 || sample.Rows() < minEarlierRows {
 		return LabelAggregates{}, err
 	}
-	prior := trial.Speculative
-	if sample.Rows() < shortTrial {
-		prior = trial.Understated
-	}
-	search := trial.NewSearch(LabelAggregates{}, prior, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
+	search := trial.NewSearch(LabelAggregates{}, trial.Understated, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
 	for _, set := range sets {
 		best := search.Best()
 		if err := search.Try(ctx, LabelAggregates{Columns: slices.Concat(best.Columns, set.Columns), Time: cmp.Or(set.Time, best.Time)}); err != nil {

@@ -117,7 +117,7 @@ func TestSignificance(t *testing.T) {
 	}
 }
 
-// A short trial lowers the bar only for a large gain.
+// Earlier labels have a low bar only for a large gain.
 func TestUnderstatedGains(t *testing.T) {
 	for g, want := range map[Gain]bool{
 		{Share: 0.02, Sure: 2.5, Recent: 0.02}: false,

@@ -84,8 +84,8 @@ type Prior uint8
 const (
 	// Speculative is for a candidate that nobody has asked for, and that costs state and accuracy if it is useless.
 	Speculative Prior = iota
-	// Understated is for a speculative candidate in a short trial, in which further inputs raise the loss of the barely trained model. A gain
-	// of largeGain is judged as plausible. A smaller one on the next row may be lost once a version is a little old.
+	// Understated is for earlier labels, whose several inputs raise the loss of a barely trained model. A gain of largeGain or more has a low
+	// bar. A smaller one counts as speculative, because it may be lost once a version is a little old.
 	Understated
 	// Plausible is for information that the user has supplied, and that costs little: a table to join, or the time itself.
 	Plausible
