@@ -99,6 +99,9 @@ func TestSignificance(t *testing.T) {
 	if g := Compare(halves(r, 1, 1), halves(r, 0.3, 1.2)); g.IsSignificant(Speculative) {
 		t.Errorf("a gain that has ended is significant: %+v", g)
 	}
+	if !(Gain{Share: 0.4, Sure: 1.5, Recent: 0.4}).IsSignificant(Speculative) || (Gain{Share: 0.2, Sure: 1.5, Recent: 0.2}).IsSignificant(Speculative) {
+		t.Error("only a huge gain needs less than two standard errors")
+	}
 	const runs = 400
 	var taken [len(bars)]int
 	for range runs {

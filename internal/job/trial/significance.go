@@ -109,7 +109,9 @@ var bars = [...]bar{
 	Supported:   {least: 0.5, most: 1, free: 0.004, minRecent: math.Inf(-1)},
 }
 
-const largeGain = 0.05
+// A gain of hugeGain needs at most one standard error. It often comes from a few stretches with large losses, which widen the error, and to
+// miss it costs far more than a useless input does.
+const largeGain, hugeGain = 0.05, 0.3
 
 // IsSignificant reports whether a gain is enough to take a candidate. All trials decide by it.
 func (g Gain) IsSignificant(p Prior) bool {
@@ -117,6 +119,9 @@ func (g Gain) IsSignificant(p Prior) bool {
 		p = Speculative
 	}
 	b := bars[p]
+	if g.Share >= hugeGain {
+		b.least = min(b.least, 1)
+	}
 	return g.Share > b.minShare && g.Recent >= b.minRecent && g.Sure >= min(b.most, max(b.least, math.Log2(b.free/g.Share)))
 }
 
