@@ -67,8 +67,13 @@ func (l *trialRowCollector) finishBatches(readErr error) ([]arrow.RecordBatch, e
 	return l.batches, l.err
 }
 
-// sampleRowsForFeatureTrial returns rows for a trial from across the job's topic. If the rows are wide, it takes fewer from each place.
+// sampleRowsForFeatureTrial returns as many rows from across the job's topic as a trial may train on.
 func (j *inferredJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill.Spec) ([]arrow.RecordBatch, error) {
+	return j.readSpreadTopicRows(ctx, s, maxTrialRows(s))
+}
+
+// readSpreadTopicRows returns up to most rows from across the job's topic. If the rows are wide, it takes fewer from each place.
+func (j *inferredJob) readSpreadTopicRows(ctx context.Context, s *tidemill.Spec, most int64) ([]arrow.RecordBatch, error) {
 	var probe, log trialRowCollector
 	collect := func(into *trialRowCollector, n int64) ([]arrow.RecordBatch, error) {
 		plan, err := j.planTrialSample(ctx, s, n, true)
@@ -86,7 +91,7 @@ func (j *inferredJob) sampleRowsForFeatureTrial(ctx context.Context, s *tidemill
 	if err != nil || probed == 0 {
 		return nil, err
 	}
-	return collect(&log, min(maxTrialRows(s), trialBytes*probed/int64(probe.size)))
+	return collect(&log, min(most, trialBytes*probed/int64(probe.size)))
 }
 
 // readFirstTopicRows returns the first n rows of a job's merged log. For a job without a merged log, it reads the largest

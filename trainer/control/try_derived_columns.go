@@ -10,7 +10,9 @@ import (
 	"github.com/tidemill/tidemill/internal/input/merged"
 	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/job/autospec"
+	"github.com/tidemill/tidemill/internal/job/trial"
 	"github.com/tidemill/tidemill/internal/rules/task"
+	"github.com/tidemill/tidemill/internal/stream/source"
 	"github.com/tidemill/tidemill/internal/stream/source/rows"
 	"github.com/tidemill/tidemill/internal/tasks"
 	"github.com/tidemill/tidemill/internal/text/numtext"
@@ -24,9 +26,9 @@ const (
 	// A trial trains on at most trialRows rows and trialBytes bytes. trialWork limits the product of rows, features and
 	// classes.
 	trialRows, trialBytes, trialWork = 50_000, 64 << 20, 4_000_000
-	// A trial of windowed aggregates over the label trains on earlierRows rows. If its only possible result is a note
-	// to the user, it trains on earlierNoteRows rows.
-	earlierRows, earlierNoteRows = 15_000, 4000
+	// A trial of windowed aggregates over the label trains on earlierRows rows, in one stage. If its only possible
+	// result is a note to the user, it trains on earlierNoteRows rows.
+	earlierRows, earlierNoteRows = trial.FirstStageRows, 4000
 )
 
 // maxTrialRows returns the maximum number of rows that a trial of s may train on.
@@ -112,12 +114,18 @@ func (j *inferredJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec)
 	if !stated {
 		most = earlierNoteRows
 	}
-	log, err := j.readFirstTopicRows(ctx, s, min(most, maxTrialRows(s)))
+	most = min(most, maxTrialRows(s))
+	log, err := j.readFirstTopicRows(ctx, s, most)
 	defer rows.ReleaseAll(log)
 	if err != nil {
 		return err
 	}
 	earlier, err := autospec.TryLabelAggregates(ctx, s, j.info.Schema, log)
+	where := ""
+	if err == nil && len(earlier.Columns) == 0 && stated && j.info.Next.Rows()-j.info.First.Rows() > most {
+		earlier, err = j.tryLabelsOfLaterRows(ctx, s, int(most/trialBatch))
+		where = " on the rows where they matter most"
+	}
 	if err != nil || len(earlier.Columns) == 0 || !stated && earlier.Correlation > 0 { // the note below needs a measured gain
 		return err
 	}
@@ -139,6 +147,17 @@ func (j *inferredJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec)
 		why = fmt.Sprintf("because a label has a correlation of %.2f with the newest known one", earlier.Correlation)
 	}
 	s.Choice.Notes = append(s.Choice.Notes, fmt.Sprintf("the model reads earlier labels (%s), %s. "+
-		"Requests get them from the topic, so append each labelled row within label.delay", strings.Join(names, ", "), why))
+		"Requests get them from the topic, so append each labelled row within label.delay", strings.Join(names, ", "), why+where))
 	return nil
+}
+
+// tryLabelsOfLaterRows repeats the trial of earlier labels on the given number of batches, if the topic has a stretch in which labels
+// depend far more on earlier ones than in its first rows.
+func (j *inferredJob) tryLabelsOfLaterRows(ctx context.Context, s *tidemill.Spec, batches int) (autospec.LabelAggregates, error) {
+	spread, err := j.readSpreadTopicRows(ctx, s, int64(source.SamplePlaces*batches*trialBatch))
+	defer rows.ReleaseAll(spread)
+	if err != nil {
+		return autospec.LabelAggregates{}, err
+	}
+	return autospec.RetryLabelAggregates(ctx, s, j.info.Schema, spread, batches)
 }

@@ -49,14 +49,19 @@ func inferForPayments(t *testing.T, days int, risky bool, keys string) *tidemill
 		b.Field(3).(*array.Float64Builder).Append(amount)
 		b.Field(4).(*array.Int64Builder).Append(fraud)
 	}
-	payments := b.NewRecordBatch()
-	defer payments.Release()
+	return inferForRows(t, b.NewRecordBatch(), "payments", "label: {column: fraud, delay: 4d}\n"+keys)
+}
+
+// inferForRows completes a job with the given keys on a topic of the rows, which it releases.
+func inferForRows(t *testing.T, rec arrow.RecordBatch, name, keys string) *tidemill.Spec {
+	t.Helper()
+	defer rec.Release()
 	stream, store := mem.New(mem.Config{}), memblob.OpenBucket(nil)
 	defer stream.Close()
 	defer store.Close()
-	topic, err := stream.Create(t.Context(), "payments", 1, schema)
+	topic, err := stream.Create(t.Context(), name, 1, rec.Schema())
 	if err == nil {
-		_, err = topic.Append(t.Context(), 0, payments, "")
+		_, err = topic.Append(t.Context(), 0, rec, "")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +70,7 @@ func inferForPayments(t *testing.T, days int, risky bool, keys string) *tidemill
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, _, err := offline.Complete(t.Context(), &jobs.Submission{File: "job.yaml", YAML: []byte("model: m\nstream: {topic: payments}\nlabel: {column: fraud, delay: 4d}\n" + keys)})
+	s, _, err := offline.Complete(t.Context(), &jobs.Submission{File: "job.yaml", YAML: []byte("model: m\nstream: {topic: " + name + "}\n" + keys)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,12 +35,8 @@ func Scan(ctx context.Context, topic source.Topic, info source.Info, s *tidemill
 	}
 }
 
-const (
-	// samplePlaces is the number of places at which SampleRows takes rows.
-	samplePlaces = 8
-	// scannedRows is the largest number of rows for which SampleRows scans the whole topic.
-	scannedRows = 1 << 18
-)
+// scannedRows is the largest number of rows for which SampleRows scans the whole topic.
+const scannedRows = 1 << 18
 
 // SampleRows calls f with rows from several places in the merged log, in the order of that log and as partition 0. The
 // argument most is the maximum number of rows. For a small topic, SampleRows picks the same rows as source.SampleRows would if
@@ -88,20 +84,20 @@ func SampleFilteredRows(ctx context.Context, topic source.Topic, info source.Inf
 		err = scan(info.First, []tidemill.Range{{Next: total}}, total)
 	case total <= scannedRows:
 		var wanted []tidemill.Range
-		for k := range int64(samplePlaces) {
-			wanted = append(wanted, tidemill.Range{First: total * k / samplePlaces, Next: total * (k + 1) / samplePlaces})
+		for k := range int64(source.SamplePlaces) {
+			wanted = append(wanted, tidemill.Range{First: total * k / source.SamplePlaces, Next: total * (k + 1) / source.SamplePlaces})
 		}
-		err = scan(info.First, wanted, most/samplePlaces)
+		err = scan(info.First, wanted, most/source.SamplePlaces)
 	default:
-		for k := int64(0); k < samplePlaces && err == nil; k++ {
+		for k := int64(0); k < source.SamplePlaces && err == nil; k++ {
 			from := info.First.Clone()
 			for p := range from {
-				from[p] += (info.Next[p] - from[p]) * k / samplePlaces
+				from[p] += (info.Next[p] - from[p]) * k / source.SamplePlaces
 			}
 			// At these starting offsets the partitions are at slightly different times. Skip the first rows, which would
 			// all come from a few partitions.
 			const skip = 1 << 14
-			err = scan(from, []tidemill.Range{{First: skip, Next: total / samplePlaces}}, most/samplePlaces)
+			err = scan(from, []tidemill.Range{{First: skip, Next: total / source.SamplePlaces}}, most/source.SamplePlaces)
 		}
 	}
 	if err != nil {

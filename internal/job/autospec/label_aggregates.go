@@ -22,6 +22,8 @@ const (
 	minEarlierRows = 400
 	// A window in event time is sized to hold about windowRows rows, or that many rows of one key.
 	windowRows = 12
+	// shortMean and longMean are the lengths of the windows in rows whose mean label is tried.
+	shortMean, longMean = 8, 64
 	// maxLabelKeys is the number of keys to try. Keys with the most distinct values come first.
 	maxLabelKeys = 2
 	// In a trial on fewer than shortTrial rows, the loss that extra inputs add to a barely trained model can hide their
@@ -80,7 +82,7 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	if err != nil || len(sets) == 0 || sample.Rows() < minEarlierRows {
 		return LabelAggregates{}, err
 	}
-	search := trial.NewSearch(LabelAggregates{}, trial.Understated, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
+	search := newLabelSearch(s, sample)
 	for _, set := range sets {
 		best := search.Best()
 		if err := search.Try(ctx, LabelAggregates{Columns: slices.Concat(best.Columns, set.Columns), Time: cmp.Or(set.Time, best.Time)}); err != nil {
@@ -91,31 +93,16 @@ func TryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Sch
 	chosen.Gain = search.Gain()
 	endless, inRows := !s.Train.UntilEnd && s.Train.End == nil, sets[0].Columns[0].Rows > 0
 	if len(chosen.Columns) == 0 && endless && inRows && len(targets) == 1 && len(targets[0]) < shortTrial {
-		if r := autocorrelation(targets[0], int(s.Label.Delay.Rows)+1); r >= minCorrelation {
+		if r := autocorrelation(targets[0], int(s.Label.Delay.Rows)+1, 1); r >= minCorrelation {
 			chosen.Columns, chosen.Correlation = sets[0].Columns, r
 		}
 	}
 	return chosen, nil
 }
 
-// autocorrelation returns the correlation of each value with the one that is lag places before it. It returns 0 for
-// constant values.
-func autocorrelation(values []float32, lag int) float64 {
-	var mean, product, squares float64
-	for _, x := range values {
-		mean += float64(x) / float64(len(values))
-	}
-	for i, x := range values {
-		d := float64(x) - mean
-		squares += d * d
-		if i >= lag {
-			product += d * (float64(values[i-lag]) - mean)
-		}
-	}
-	if len(values) == 0 || slices.Min(values) == slices.Max(values) {
-		return 0
-	}
-	return product / squares
+// newLabelSearch returns a search that begins without earlier labels.
+func newLabelSearch(s *tidemill.Spec, sample trial.Sample) *trial.Search[LabelAggregates] {
+	return trial.NewSearch(LabelAggregates{}, trial.Understated, func(e LabelAggregates) trial.Model { return sample.Progressive(e.AddToSpec(s)) })
 }
 
 // candidateLabelWindows returns the sets of windows that are worth a trial: one over all rows, then one for each key.
@@ -143,8 +130,8 @@ func candidateLabelWindows(s *tidemill.Spec, schema *arrow.Schema, log []arrow.R
 		add(tieClock,
 			tidemill.MemorySpec{Name: label + "_last", Lag: label, Rows: 8},
 			tidemill.MemorySpec{Name: label + "_before", First: label, Rows: 2},
-			tidemill.MemorySpec{Name: label + "_mean_8", Mean: label, Rows: 8},
-			tidemill.MemorySpec{Name: label + "_mean_64", Mean: label, Rows: 64})
+			tidemill.MemorySpec{Name: fmt.Sprint(label, "_mean_", shortMean), Mean: label, Rows: shortMean},
+			tidemill.MemorySpec{Name: fmt.Sprint(label, "_mean_", longMean), Mean: label, Rows: longMean})
 	}
 	if delay.Rows > 0 || clock == "" {
 		return sets, nil

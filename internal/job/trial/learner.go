@@ -35,7 +35,7 @@ func (s Sample) score(ctx context.Context, spec *tidemill.Spec, end int64) (*Sco
 		return nil, err
 	}
 	defer l.m.Close()
-	l.end, l.losses = end, slices.Repeat([]float64{math.NaN()}, int(s.Rows()))
+	l.end, l.stale, l.losses = end, s.Stale, slices.Repeat([]float64{math.NaN()}, int(s.Rows()))
 	err = s.forEachWithWindows(l.m, func(b tidemill.Batch) error { return l.trainRows(ctx, b) })
 	return l.scores(), err
 }
@@ -101,6 +101,7 @@ type learner struct {
 	states      [][]float32 // optimizer state of each dense tensor
 	done        int         // number of rows processed so far
 	end         int64       // offset of the first row that is predicted but not learned
+	stale       bool        // as in Sample
 	losses      []float64   // loss of each row, indexed by offset
 	labels      []float32   // labels of the scored rows, in order
 	predictions [][]float32 // as in Scores
@@ -175,6 +176,9 @@ func (l *learner) trainRows(ctx context.Context, b tidemill.Batch) error {
 			return err
 		}
 		n := min(maxSpan, 1+l.done/spanGrowth, len(offsets)-from)
+		if l.stale {
+			n = min(1+l.done, len(offsets)-from)
+		}
 		before, _ := slices.BinarySearch(offsets[from:], l.end)
 		if before > 0 {
 			n = min(n, before)

@@ -10,13 +10,15 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// firstStageRows is the number of rows on which a progressive trial looks for promise.
-const firstStageRows = 15_000
+// FirstStageRows is the number of rows on which a progressive trial looks for promise.
+const FirstStageRows = 15_000
 
 // A Sample holds rows in the order of a job's log. The specs that it trains must have their defaults, and the architecture auto.
 type Sample struct {
 	Schema  *arrow.Schema
 	Batches []arrow.RecordBatch
+	// Stale has Score predict each batch whole before it learns any of it. Like a stored version, the model then cannot follow a short episode.
+	Stale bool
 }
 
 // Rows returns the number of rows.
@@ -31,7 +33,8 @@ func (s Sample) Rows() (n int64) {
 func (s Sample) Head(rows int64) Sample {
 	for i, b := range s.Batches {
 		if rows -= b.NumRows(); rows <= 0 {
-			return Sample{s.Schema, s.Batches[:i+1]}
+			s.Batches = s.Batches[:i+1]
+			break
 		}
 	}
 	return s
@@ -45,7 +48,7 @@ func (s Sample) Score(ctx context.Context, spec *tidemill.Spec) (*Scores, error)
 
 // Progressive returns the Model that Score scores.
 func (s Sample) Progressive(spec *tidemill.Spec) Model {
-	head := s.Head(firstStageRows)
+	head := s.Head(FirstStageRows)
 	if 2*s.Rows() <= 3*head.Rows() { // a first stage would save little
 		head = s
 	}

@@ -84,7 +84,7 @@ type Prior uint8
 const (
 	// Speculative is for a candidate that nobody has asked for, and that costs state and accuracy if it is useless.
 	Speculative Prior = iota
-	// Understated is for earlier labels, whose several inputs raise the loss of a barely trained model. A gain of largeGain or more has a low
+	// Understated is for earlier labels, whose several inputs raise the loss of a barely trained model. A gain of LargeGain or more has a low
 	// bar. A smaller one counts as speculative, because it may be lost once a version is a little old.
 	Understated
 	// Plausible is for information that the user has supplied, and that costs little: a table to join, or the time itself.
@@ -109,13 +109,16 @@ var bars = [...]bar{
 	Supported:   {least: 0.5, most: 1, free: 0.004, minRecent: math.Inf(-1)},
 }
 
+// LargeGain is the share of the loss from which a gain by earlier labels has a low bar.
+const LargeGain = 0.05
+
 // A gain of hugeGain needs at most one standard error. It often comes from a few stretches with large losses, which widen the error, and to
 // miss it costs far more than a useless input does.
-const largeGain, hugeGain = 0.05, 0.3
+const hugeGain = 0.3
 
 // IsSignificant reports whether a gain is enough to take a candidate. All trials decide by it.
 func (g Gain) IsSignificant(p Prior) bool {
-	if p == Understated && g.Share < largeGain {
+	if p == Understated && g.Share < LargeGain {
 		p = Speculative
 	}
 	b := bars[p]

@@ -11,8 +11,8 @@ import (
 	"github.com/tidemill/tidemill"
 )
 
-// places is the number of positions in a topic at which SampleRows reads rows.
-const places = 8
+// SamplePlaces is the number of positions in a topic at which SampleRows reads rows.
+const SamplePlaces = 8
 
 // SampleRows calls f with a sample of a topic's rows. The argument most is the maximum number of rows. Each partition
 // contributes the same number of rows, read at several positions in offset order. If some positions have too few rows,
@@ -45,7 +45,7 @@ func SampleRows(ctx context.Context, topic Topic, info Info, most int64, f func(
 		if want <= 0 {
 			continue
 		}
-		places := max(1, places/partitions)
+		places := max(1, SamplePlaces/partitions)
 		if want == next-first || want < 2*places {
 			places = 1
 		}
