@@ -57,3 +57,13 @@ func TestEarlierLabelsAreFoundAfterACalmStart(t *testing.T) {
 		})
 	}
 }
+
+// With several sources, each may be known at prediction time, as a planned length is.
+func TestTheOnlySourceOfALabelIsNoFeature(t *testing.T) {
+	for label, want := range map[string]bool{"delay > 1": false, "2 * DELAY + delay": false, "delay > length": true} {
+		s := inferForRows(t, trips(1000, 1000), "trips", "label: {column: late}\ncolumns: [{name: late, expr: "+label+"}]")
+		if hasFeature(s, "delay") != want || !hasFeature(s, "length") {
+			t.Errorf("%s: the columns are used as %v", label, s.Choice.Columns)
+		}
+	}
+}

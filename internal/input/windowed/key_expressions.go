@@ -230,7 +230,7 @@ func (c *checker) keyPartType(path, name string) arrow.DataType {
 	for _, column := range KeyColumns(c.s, []string{name}, c.schema) {
 		switch {
 		case name == c.s.Label.Column:
-		case !c.s.Former.VisibleLabelSources && isSoleLabelSource(c.s, column):
+		case !c.s.Former.VisibleLabelSources && IsSoleLabelSource(c.s, column):
 			c.addProblem(path, leak, "the label is computed from column %q, which is not known when predicting", column)
 			return nil
 		case n != nil && strings.EqualFold(column, c.s.Label.Column):

@@ -90,12 +90,12 @@ func columnAndItsSources(s *tidemill.Spec, name string) []string {
 	return sources
 }
 
-// isSoleLabelSource reports whether one of the job's labels is computed from the named column alone. A further label counts as
+// IsSoleLabelSource reports whether one of the job's labels is computed from the named column alone. A further label counts as
 // computed from its own column.
-func isSoleLabelSource(s *tidemill.Spec, column string) bool {
+func IsSoleLabelSource(s *tidemill.Spec, column string) bool {
 	for i, label := range s.LabelColumns() {
-		sources := columnAndItsSources(s, label)
-		if (len(sources) == 2 && strings.EqualFold(sources[1], column)) || (i > 0 && strings.EqualFold(label, column)) {
+		sources := slices.CompactFunc(columnAndItsSources(s, label)[1:], strings.EqualFold)
+		if (len(sources) == 1 && strings.EqualFold(sources[0], column)) || (i > 0 && strings.EqualFold(label, column)) {
 			return true
 		}
 	}

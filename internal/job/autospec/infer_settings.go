@@ -16,6 +16,7 @@ import (
 	"github.com/tidemill/tidemill/internal/input/feature"
 	"github.com/tidemill/tidemill/internal/input/lookup"
 	"github.com/tidemill/tidemill/internal/input/series"
+	"github.com/tidemill/tidemill/internal/input/windowed"
 	"github.com/tidemill/tidemill/internal/rules/task"
 	"github.com/tidemill/tidemill/internal/text/numtext"
 	"github.com/tidemill/tidemill/internal/text/zone"
@@ -25,7 +26,7 @@ import (
 //
 // Integers are also used as categories, because values alone do not distinguish codes from quantities.
 //
-// A column that may leak the label is used, since only the user can tell.
+// A column that may leak the label is used, since only the user can tell. The only source of a computed label is certain to leak it.
 //
 // Rejected:
 //   - Inference in the client. A job file should mean the same through every client.
@@ -109,6 +110,9 @@ func InferSettings(s *tidemill.Spec, schema *arrow.Schema, sample TopicRowSample
 			continue
 		case slices.Contains(s.Ignore, f.Name):
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, whyIgnored)
+			continue
+		case windowed.IsSoleLabelSource(s, f.Name):
+			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, "the label is computed from it alone")
 			continue
 		case format != nil && f.Name == periods:
 			c.recordColumnUseAndReason(f.Name, tidemill.AsLeftOut, describePeriodColumn(s, format))
