@@ -122,8 +122,8 @@ func (j *inferredJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec)
 	}
 	earlier, err := autospec.TryLabelAggregates(ctx, s, j.info.Schema, log)
 	where := ""
-	if err == nil && len(earlier.Columns) == 0 && stated && j.info.Next.Rows()-j.info.First.Rows() > most {
-		earlier, err = j.tryLabelsOfLaterRows(ctx, s, int(most/trialBatch))
+	if err == nil && len(earlier.Columns) == 0 && stated {
+		earlier, err = j.retryWindowsOverLabel(ctx, s, int(most/trialBatch))
 		where = " on the rows where they matter most"
 	}
 	if err != nil || len(earlier.Columns) == 0 || !stated && earlier.Correlation > 0 { // the note below needs a measured gain
@@ -151,9 +151,9 @@ func (j *inferredJob) tryWindowsOverLabel(ctx context.Context, s *tidemill.Spec)
 	return nil
 }
 
-// tryLabelsOfLaterRows repeats the trial of earlier labels on the given number of batches, if the topic has a stretch in which labels
-// depend far more on earlier ones than in its first rows.
-func (j *inferredJob) tryLabelsOfLaterRows(ctx context.Context, s *tidemill.Spec, batches int) (autospec.LabelAggregates, error) {
+// retryWindowsOverLabel repeats the trial of earlier labels on up to the given number of batches, where labels depend most on
+// earlier ones.
+func (j *inferredJob) retryWindowsOverLabel(ctx context.Context, s *tidemill.Spec, batches int) (autospec.LabelAggregates, error) {
 	spread, err := j.readSpreadTopicRows(ctx, s, int64(source.SamplePlaces*batches*trialBatch))
 	defer rows.ReleaseAll(spread)
 	if err != nil {

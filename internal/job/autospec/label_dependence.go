@@ -15,14 +15,18 @@ import (
 // This file measures how labels depend on earlier ones, which needs no training. Often they do so only in episodes: flights are late
 // together in a storm, and not in a calm week. A trial on a calm stretch then refuses inputs that would save a third of the loss.
 
-// maxMeasuredClasses limits the classes of a multiclass label whose dependence is measured.
-const maxMeasuredClasses = 8
+const (
+	// maxMeasuredClasses limits the classes of a multiclass label whose dependence is measured.
+	maxMeasuredClasses = 8
+	// minStretchRows is the length of the shortest stretch that is worth a second trial.
+	minStretchRows = 2000
+)
 
 // RetryLabelAggregates follows a TryLabelAggregates that chose nothing on a topic's first rows. spread has rows from across the topic. If
-// they show that the first rows are too calm, it tries the windows over all rows on a later stretch with the given number of batches.
+// their labels depend on earlier ones, it tries the windows over all rows again, on a stretch of up to the given number of batches.
 // The models are stale there: one that is always up to date follows an episode by itself, which hides what versions gain.
 func RetryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.Schema, spread []arrow.RecordBatch, batches int) (LabelAggregates, error) {
-	stretch, err := mostDependentStretch(s, schema, spread, batches)
+	stretch, err := mostDependentStretch(s, schema, spread, min(batches, len(spread)/2))
 	if stretch == nil {
 		return LabelAggregates{}, err
 	}
@@ -38,41 +42,50 @@ func RetryLabelAggregates(ctx context.Context, s *tidemill.Spec, schema *arrow.S
 }
 
 // mostDependentStretch divides spread into stretches, and returns the one in which labels depend most on earlier ones. It returns nil
-// unless the dependence is large on average, and in that stretch far above that of the first one.
+// unless the dependence is large on average.
 func mostDependentStretch(s *tidemill.Spec, schema *arrow.Schema, spread []arrow.RecordBatch, batches int) ([]arrow.RecordBatch, error) {
-	if batches == 0 || len(spread) <= batches {
+	if (trial.Sample{Batches: spread[:batches]}).Rows() < minStretchRows {
 		return nil, nil
 	}
-	reader, err := feature.NewLabelReader(s, schema)
-	if err != nil {
-		return nil, err
-	}
 	var (
-		where     = feature.NewRows(s, schema)
-		count     = (len(spread) + batches - 1) / batches
-		stretches = make([][]arrow.RecordBatch, count)
-		shares    = make([]float64, count)
-		mean      float64
+		count      = (len(spread) + batches - 1) / batches
+		best       []arrow.RecordBatch
+		mean, most float64
 	)
 	for k := range count {
-		stretches[k] = spread[k*(len(spread)-batches)/(count-1):][:batches]
-		var labels []float64
-		for _, rows := range stretches[k][batches/2:] { // a trial counts only its newer half
-			kept := where.Filter(rows)
-			more, _, err := reader.Read(kept)
-			kept.Release()
-			if err != nil {
-				return nil, err
-			}
-			labels = append(labels, slices.DeleteFunc(more, math.IsNaN)...)
+		stretch := spread[k*(len(spread)-batches)/(count-1):][:batches]
+		share, err := dependenceInNewerHalf(s, schema, stretch)
+		if err != nil {
+			return nil, err
 		}
-		shares[k] = explainedByEarlierLabels(&s.Label, labels, 1+rowsWithinDelay(s, schema, stretches[k]))
-		mean += shares[k] / float64(count)
+		if mean += share / float64(count); share > most {
+			best, most = stretch, share
+		}
 	}
-	if most := slices.Max(shares); mean >= trial.LargeGain && most >= shares[0]+trial.LargeGain {
-		return stretches[slices.Index(shares, most)], nil
+	if mean < trial.LargeGain {
+		return nil, nil
 	}
-	return nil, nil
+	return best, nil
+}
+
+// dependenceInNewerHalf returns the share of the labels' variance that known labels explain, in the rows that a trial on log counts.
+func dependenceInNewerHalf(s *tidemill.Spec, schema *arrow.Schema, log []arrow.RecordBatch) (float64, error) {
+	reader, err := feature.NewLabelReader(s, schema)
+	if err != nil {
+		return 0, err
+	}
+	var labels []float64
+	where := feature.NewRows(s, schema)
+	for _, rows := range log[len(log)/2:] {
+		kept := where.Filter(rows)
+		more, _, err := reader.Read(kept)
+		kept.Release()
+		if err != nil {
+			return 0, err
+		}
+		labels = append(labels, slices.DeleteFunc(more, math.IsNaN)...)
+	}
+	return explainedByEarlierLabels(&s.Label, labels, 1+rowsWithinDelay(s, schema, log)), nil
 }
 
 // rowsWithinDelay returns the mean number of rows that follow a row before its label is known.
