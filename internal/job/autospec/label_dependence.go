@@ -58,7 +58,8 @@ func mostDependentStretch(s *tidemill.Spec, schema *arrow.Schema, spread []arrow
 		if err != nil {
 			return nil, err
 		}
-		if mean += share / float64(count); share > most {
+		mean += share / float64(count)
+		if share > most {
 			best, most = stretch, share
 		}
 	}
